@@ -17,6 +17,7 @@ from numpy.typing import DTypeLike, NDArray
 
 from .. import _host_memory, _memmaps
 from .._cluster_binding import Found, NearestArgs
+from .._memory_file import memory_file
 from .._warnings import warn_caller
 from ..errors import Error, InputError
 from . import _alignment
@@ -163,7 +164,7 @@ def _search_within(call: Call, args: NearestArgs, matrices: list[Value], options
     with contextlib.ExitStack() as cleanup:
         # The number of matches is unknown. A sparse file takes neither memory nor address space for the rest.
         def attach_new_file(dtype: np.dtype[Any]) -> tuple[IO[bytes], int]:
-            file = cleanup.enter_context(os.fdopen(os.memfd_create("gradwire"), "r+b", buffering=0))
+            file = cleanup.enter_context(os.fdopen(memory_file("gradwire"), "r+b", buffering=0))
             file.truncate(args.capacity * dtype.itemsize)
             _, handle, _ = call.attach(_memmaps.Stored(file, 0, (dtype.itemsize,)), dtype, (args.capacity,))
             return file, handle

@@ -25,6 +25,7 @@ from pathlib import Path
 from .._binding import check
 from .._cluster_binding import api
 from .._coordinator import failure
+from .._memory_file import memory_file
 from .._native import program
 from .._owned import cpu_group
 from .._scratch import above_standard_streams
@@ -127,7 +128,7 @@ class OwnService:
             self._socket, other = (socket.socket(fileno=above_standard_streams(end.detach())) for end in pair)
             on_failure.enter_context(self._socket)
             with other:
-                self._log = above_standard_streams(os.memfd_create("gradwire-log"))
+                self._log = above_standard_streams(memory_file("gradwire-log"))
                 weakref.finalize(self, os.close, self._log).atexit = False
                 # A pool's host prints an existing ticket only to a private file, and this one is copied to stderr.
                 os.fchmod(self._log, 0o600 if pool and is_private(sys.stderr) else 0o644)

@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import IO, Any, NamedTuple
 
+from ..._memory_file import memory_file
 from ..._shares import hard_link, lock_file, replace_record
 
 POLL_S = 0.1
@@ -111,7 +112,7 @@ class Processes:
         # This process may be killed or interrupted before it knows the child's ID. The keeper then finds the child by
         # an empty file, which it has had open since the fork.
         mark = f"gradwire-child-{secrets.token_hex(8)}"
-        with open(os.memfd_create(mark), "rb") as marker:
+        with open(memory_file(mark), "rb") as marker:
             self._tell_keeper(mark, if_orphaned)
             options["pass_fds"] = [*options.get("pass_fds", ()), marker.fileno()]
             process = subprocess.Popen(command, start_new_session=not uses_terminal, **options)

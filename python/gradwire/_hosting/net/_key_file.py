@@ -5,6 +5,8 @@ import functools
 import os
 from pathlib import Path
 
+from ..._memory_file import memory_file
+
 
 @functools.cache
 def key_in_memory(key: bytes) -> Path:
@@ -12,7 +14,7 @@ def key_in_memory(key: bytes) -> Path:
 
     It is never closed, because a thread that still waits for a name server would then read whatever gets its number.
     """
-    descriptor = os.memfd_create("gradwire-key")
+    descriptor = memory_file("gradwire-key")
     os.fchmod(descriptor, 0o600)
     os.write(descriptor, key.hex().encode())
     process = Path("/proc/self").resolve()  # /proc may number the processes of an outer namespace.
