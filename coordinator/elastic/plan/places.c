@@ -43,7 +43,7 @@ void places_to_layout(const struct plan_place *places, uint32_t size, struct lay
 static void find_order(const struct plan_input *input, const struct plan *plan, uint32_t *ranks)
 {
     struct plan_place places[ELASTIC_MEMBERS_MAX];
-    struct layout layout;
+    struct layout layout = {0};
 
     for (uint32_t rank = 0; rank < plan->size; rank++)
         places[rank] = input->members[plan->ranks[rank].member].place;
