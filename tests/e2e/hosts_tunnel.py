@@ -198,7 +198,8 @@ def changing_paths():
     with Place(epochs=ENDLESS) as place:
         run = start(place, *TRAINING, "--hosts", "a,b", "--nodes", 2)
         more_steps(place, "out")
-        assert tunnelled(run.log.read_text()) == {"a"}
+        wait_for(run, "host a: .* tunnel through SSH")  # The coordinator reads its hosts' warnings only periodically.
+        assert tunnelled(run.log.read_text()) == {"a"}, run.log.read_text()
 
         firewall("ip saddr 192.0.2.3 meta l4proto udp drop", None)
         wait_for(run, "host a: UDP now reaches")
