@@ -129,6 +129,9 @@ add_library(coordinator_run STATIC
 set_source_files_properties(matmul/stored_product.c PROPERTIES COMPILE_OPTIONS -O3)
 set_source_files_properties(inference/prediction.c inference/probabilities.c
   PROPERTIES COMPILE_OPTIONS "-O3;-fopenmp-simd;-fno-trapping-math")
+if(CMAKE_C_COMPILER_ID MATCHES "Clang") # It warns where a sanitizer keeps it from vectorizing.
+  set_property(SOURCE inference/probabilities.c APPEND PROPERTY COMPILE_OPTIONS -Wno-pass-failed)
+endif()
 target_compile_definitions(coordinator_run PRIVATE _GNU_SOURCE)
 find_package(ZLIB REQUIRED)
 target_link_libraries(coordinator_run PUBLIC coordinator_status coordinator_search coordinator_core node_core
