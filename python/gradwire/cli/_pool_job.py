@@ -47,13 +47,24 @@ def add_pool_arguments(parser: argparse.ArgumentParser) -> None:
     group.add_argument("--new-ticket", action="store_true", help="revoke the pool's earlier ticket")
 
 
+def _attach_own_values(words: Sequence[str]) -> list[str]:
+    """argparse would take a separate value that begins with a hyphen for an option."""
+    attached: list[str] = []
+    for word in words:
+        if attached and attached[-1] in ("--pool", "--address", "--listen"):
+            attached[-1] += f"={word}"
+        else:
+            attached.append(word)
+    return attached
+
+
 def _parse(name: str, words: Sequence[str]) -> tuple[argparse.Namespace, list[str]]:
     """Returns the pool's options, and the arguments for the coordinator."""
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False, exit_on_error=False)
     add_pool_arguments(parser)
     parser.add_argument("--listen", default="")
     try:
-        args, arguments = parser.parse_known_args(words)
+        args, arguments = parser.parse_known_args(_attach_own_values(words))
     except argparse.ArgumentError as error:
         raise InputError(f"{error} (see gradwire {name} --help)") from None
     if not args.pool:
