@@ -19,7 +19,7 @@ static bool has_costs, varies_gradients, has_layouts;
 static struct setup {
     bool has_faults, has_drifted, has_unequal_hardware, has_skipped;
     enum { ANY_LINKS, RECOVERING_LINKS, SLOW_NEWCOMER, SLOW_ROUNDS } scenario;
-    bool has_switched, has_cut_off;
+    bool has_switched, has_cut_off, has_paused_too_long;
     uint32_t faults;
     const struct machine *hanging;
 } setup;
@@ -37,6 +37,9 @@ static void on_event(const struct event *event)
     seen.standby += event->kind == EVENT_STANDBY;
     seen.admitted += event->kind == EVENT_ACTIVE;
     seen.realigned += strstr(event->text, "the weights differ") != NULL;
+    /* The long pauses of these scripts can add up to a missed deadline, which costs their work. */
+    if (setup.scenario == SLOW_ROUNDS && strstr(event->text, "its script held up the group"))
+        setup.has_paused_too_long = true;
     if (event->kind != EVENT_DECISION || world.plan.model.mode != ELASTIC_AUTO)
         return;
     seen.switched += strstr(event->text, "mode=local") != NULL;
@@ -569,7 +572,7 @@ static void check_results(void)
             "a sample was not used exactly once");
     const uint64_t tried = elastic_is_probed(&world.plan.model) ? pass->batch : 0;
 
-    require(setup.has_faults || setup.has_unequal_hardware ||
+    require(setup.has_faults || setup.has_unequal_hardware || setup.has_paused_too_long ||
                 computed - first->trainer.progress.samples <= tried,
             "work was repeated without a failure");
     if (world.plan.model.mode == ELASTIC_SYNC && !setup.has_drifted)
