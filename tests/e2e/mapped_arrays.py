@@ -19,6 +19,7 @@ from user_files import in_new_directory, run
 RNG = np.random.default_rng(5)
 BOTH = {"validation": 0.25, "standardize": True}
 MEMORY_BYTES = 72 << 20
+CLUSTER_MEMORY_BYTES = 104 << 20  # The transport counts too. A copy of the floats would take 117 MiB.
 
 
 def configure(samples, data, shape, loss="cross_entropy", outputs=3, **train):
@@ -94,14 +95,14 @@ def nodes_map_the_file():
     compare_with_copies(2)
 
 
-def with_little_memory(*words, code=0):
+def with_little_memory(*words, code=0, limit=MEMORY_BYTES):
     done = subprocess.run(
         [COORDINATOR, *words],
         capture_output=True,
         text=True,
         timeout=PATIENCE,
         check=False,
-        preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_BYTES, MEMORY_BYTES)),
+        preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_DATA, (limit, limit)),
     )
     assert done.returncode == code, f"{words}: exit {done.returncode}\n{done.stderr}"
     return done.stderr
@@ -113,7 +114,7 @@ def larger_than_memory():
     for idx, (dtype, nodes) in enumerate((("u1", 0), ("f4", 0), ("f4", 2))):
         np.save("x.npy", x.astype(dtype))
         configure("x.npy", BOTH, [3, 32, 32], batch=1000, leaf=32)
-        with_little_memory(*training(f"run{idx}", nodes))
+        with_little_memory(*training(f"run{idx}", nodes), limit=CLUSTER_MEMORY_BYTES if nodes else MEMORY_BYTES)
     with_little_memory("eval", "run1", "run.json", "--threads", "1")
     with_little_memory("predict", "run1", "x.npy", "--threads", "1")
 
