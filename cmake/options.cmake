@@ -30,7 +30,7 @@ foreach(type RELEASE RELWITHDEBINFO MINSIZEREL)
   string(REPLACE "-DNDEBUG" "" CMAKE_C_FLAGS_${type} "${CMAKE_C_FLAGS_${type}}")
 endforeach()
 
-include(${PROJECT_SOURCE_DIR}/nn/cmake/exact_math.cmake)
+include(${CMAKE_CURRENT_LIST_DIR}/../nn/cmake/exact_math.cmake)
 
 add_library(gradwire_options INTERFACE)
 target_compile_options(gradwire_options INTERFACE
