@@ -4,6 +4,7 @@
 #include "fuzz.h"
 
 #include <cluster/util/text.h>
+#include <coordinator/driver/progress.h>
 #include <coordinator/matmul/records/shard_sets.h>
 #include <coordinator/matmul/records/table_log_format.h>
 
@@ -50,7 +51,8 @@ static void check_names(const char *root, const uint8_t *bytes, size_t len)
 {
     char text[NAME_MAX + 1] = "", *rest = text;
     struct failure failure = {.code = 0};
-    const struct input_request request = {.path = "folder", .failure = &failure};
+    struct progress progress = {.json = false};
+    const struct input_request request = {"folder", .progress = &progress, .failure = &failure};
     struct shard shards[2] = {{.path = NULL}, {.path = NULL}};
 
     memcpy(text, bytes, len < NAME_MAX ? len : NAME_MAX);
