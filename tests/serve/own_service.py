@@ -320,7 +320,7 @@ input()
             started = {host, *descendants(host)}
         await_end(started)
         kept = {path.name for path in (place.path / "state").rglob("*") if not path.is_dir()}
-        assert kept == {"pool.json", "lock"}, kept
+        assert kept == {"pool.json", "lock", "ticket", "machines.json", "machines.lock"}, kept
         assert joiner.poll() is None
         joiner.terminate()
         joiner.wait(e2e.PATIENCE)
