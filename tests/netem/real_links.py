@@ -99,10 +99,7 @@ def multiply(link, scale):
         is_same = (place.path / "far.npy").read_bytes() == (place.path / "alone.npy").read_bytes()
         check(is_same, f"the products differ\n{said}")
         sent = [row["bytes"] for row in json.loads((place.path / "counters").read_text())[1:]]
-        working = sum(count > TILE_BYTES for count in sent)
-        # One node's outages on LTE can last for most of the job, and the others then rightly take its tiles.
-        expected = 2 if link == GENERATED["lte"] else 3
-        check(working >= expected, f"only {working} nodes returned a tile\n{said}")
+        check(min(sent) > TILE_BYTES, f"not three working nodes\n{said}")
 
 
 def chosen_cases():
