@@ -25,22 +25,23 @@ static struct range measure_values(const struct nn_dataset *data, double enough)
     const struct nn_normalize unchanged = {.scale = 1, .deviation = 1};
     const uint64_t count = nn_dataset_count(data);
     const size_t inputs = nn_dataset_inputs(data);
-    struct range range = {HUGE_VAL, -HUGE_VAL};
+    /* gcc 12 for AArch64 crashes when it vectorizes a minimum of floats in a double. */
+    float low = HUGE_VALF, high = -HUGE_VALF;
     float *values = nn_floats(inputs);
 
     for (uint64_t i = 0; values && i < count && i * inputs < VALUES_READ_MAX; i++) {
         const uint64_t id = nn_order(0, 0, count, i);
 
-        if (range.high - range.low >= enough ||
+        if ((double)high - (double)low >= enough ||
             nn_dataset_gather(data, &unchanged, &id, 1, values, NULL) < 0)
             break;
         for (size_t j = 0; j < inputs; j++) {
-            range.low = fmin(range.low, (double)values[j]);
-            range.high = fmax(range.high, (double)values[j]);
+            low = fminf(low, values[j]);
+            high = fmaxf(high, values[j]);
         }
     }
     nn_floats_free(values);
-    return range;
+    return (struct range){(double)low, (double)high};
 }
 
 bool input_would_vanish(const struct nn_dataset *samples, double factor)
@@ -55,14 +56,14 @@ bool input_would_vanish(const struct nn_dataset *samples, double factor)
 static double layer_factor(const struct nn_model *model)
 {
     struct nn_node first;
-    double factor = 0;
+    float deviation = HUGE_VALF;
 
     nn_model_node(model, 0, &first);
     if (first.layer.kind != NN_NORMALIZE)
         return 1;
     for (uint32_t c = 0; c < first.layer.units; c++)
-        factor = fmax(factor, 1 / (double)first.layer.deviation[c]);
-    return factor;
+        deviation = fminf(deviation, first.layer.deviation[c]);
+    return 1 / (double)deviation;
 }
 
 /* Appends the data.normalize that gives these values a span of about 1, near 0. */
