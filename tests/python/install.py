@@ -31,6 +31,9 @@ TIMEOUT = 1800
 NOBODY = 65534
 # PyTorch needs the user's name, and the root has no /etc/passwd.
 ENVIRONMENT = {"PATH": "/home/env/bin", "HOME": "/home", "USER": "nobody", "GRADWIRE_BIND": "127.0.0.1:0"}
+if AARCH64:
+    # A child of qemu-user hangs if another thread held the lock of GLib's slice allocator during the fork.
+    ENVIRONMENT["G_SLICE"] = "always-malloc"
 PIPED = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
 CONFIG = {
     "model": {"input": [8, 8], "loss": "cross_entropy", "layers": [
