@@ -161,7 +161,8 @@ def little_memory() -> None:
 
 def keep_cores_busy(nodes: int) -> None:
     with Files() as place:
-        np.lib.format.open_memmap(place.path / "x.npy", "w+", "i1", (1_000_000, 4096))
+        # Small integers would go to the 8-bit kernel instead of the BLAS.
+        np.lib.format.open_memmap(place.path / "x.npy", "w+", "f2", (1_000_000, 4096))
         build_library(place, "sleeping_blas.c", "libopenblas-gradwire.so.0")
         (place.path / "calls").touch()
         server = (*memory_limit(place, 1 << 20), *many_cpus(place), "LD_LIBRARY_PATH=.", "OPENBLAS_CORETYPE=Sleeping")
