@@ -227,12 +227,13 @@ static void send_pieces(const uint8_t words[][5], size_t count)
 START_TEST(matrix__puts_b_together_from_pieces)
 {
     const uint8_t pieces[][5] = {{1, 8, 8, 1, 8}, {1, 0, 8, 1, 4}, {0, 12, 8, 1, 4}};
+    static const float expected[] = {17, 16, 41, 40};
 
     get_ready();
     send_pieces(pieces, 3);
     compute();
     ck_assert(!bench.aborted);
-    ck_assert_mem_eq(bench.result.body, ((float[]){17, 16, 41, 40}), sizeof ab);
+    ck_assert_mem_eq(bench.result.body, expected, sizeof expected);
     close_bench();
 }
 END_TEST
