@@ -54,7 +54,7 @@ def train(text: bytes, steps: int, sync_every: int) -> float:
         loss.backward()
         optimizer.step()
         if rank == 0 and (step % 50 == 0 or step in (1, steps)):
-            print(f"step {step}  loss {loss.item():.3f}", flush=True)
+            print(f"step {step}  loss {loss.item():.3f}\n", end="", flush=True)
     if isinstance(optimizer, DiLoCo):
         optimizer.sync()
 
