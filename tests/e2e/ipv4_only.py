@@ -91,6 +91,8 @@ def rdt_cat(lan, machine):
 
 
 def netem(lan, machine):
+    # This test cannot see the processes of other tests, so it would take their networks for dead ones and remove them.
+    machine.variables["GRADWIRE_NET_DIR"] = lan.path / "networks"
     net = (sys.executable, ROOT / "tools/netem/net")
     sender = ("sh", "-c", f"echo text | {BIN}/rdt-cat 10.77.0.1:700")
     for engine in ("ours", "auto"):
