@@ -195,6 +195,20 @@ static void check_pace(const struct machine *machine)
     }
 }
 
+/* A late member's own data adds no steps.  Each member may begin one step before it learns that the
+ * group has enough, and a small share is rounded up to two samples. */
+static void check_own_steps(const struct machine *machine)
+{
+    const struct progress *progress = &machine->script.trainer.progress;
+    const struct pass_settings *pass = &progress->settings;
+
+    if (!progress->is_open || !pass->has_own_data || pass->steps == 0)
+        return;
+    const uint64_t samples_max = ((uint64_t)pass->steps + 1) * pass->batch + UINT64_C(2) * HUB;
+
+    require(progress->used <= samples_max, "own data has lengthened a pass with a number of steps");
+}
+
 /* What the caller has applied stays in memory only for a member that is one exchange behind, or
  * until it is in a file.  Small entries do not count. */
 static void check_memory(const struct machine *machine)
@@ -286,6 +300,7 @@ static void after_script(struct machine *machine)
 {
     check_drift(machine);
     check_pace(machine);
+    check_own_steps(machine);
     seen.previewed += machine->script.trainer.rounds.previewed > 0;
     seen.equalized += machine->script.trainer.rounds.rule.flops > 0;
     setup.has_skipped |= machine->script.trainer.note[0] != '\0';

@@ -403,6 +403,20 @@ class Streams(Case):
         members = self.group([{}, {}], {"own_data": True}, dataset=Endless(), batch=8, steps=10)
         self.assertEqual([member.result().seen for member in members], [list(range(40))] * 2)
 
+    def test_a_late_member_does_not_add_steps(self):
+        def slowly(run):
+            if not Path("joined").exists():
+                pause_for_newcomer("started")
+
+        options = {"join": self.coordinator(1), "own_data": True}
+        loop = {"dataset": Endless(), "batch": 8, "steps": 100}
+        first = Child(self, elastic, each=slowly, options={"name": "a", **options}, **loop)
+        wait_for("started")
+        second = Child(self, elastic, each=lambda run: Path("joined").touch(), options={"name": "b", **options}, **loop)
+        counts = [len(member.result().seen) for member in (first, second)]
+        self.assertGreater(min(counts), 0)
+        self.assertIn(sum(counts) // 8, (100, 101))
+
     def test_a_member_that_joined_resumes_alone_in_its_own_stream(self):
         def slowly(run):
             if not Path("joined").exists():

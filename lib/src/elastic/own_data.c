@@ -18,11 +18,24 @@ static uint64_t pass_len(const struct own_data *data, const struct progress *pro
     return (uint64_t)ceil(part * settings->steps * settings->batch);
 }
 
+/* Returns the samples that the group still needs for the steps of its pass, or infinity for a pass
+ * of epochs.  The members have more than that left if one of them came late. */
+static double samples_to_last_step(const struct progress *progress)
+{
+    const struct pass_settings *settings = &progress->settings;
+
+    if (settings->steps == 0)
+        return (double)INFINITY;
+    return (double)settings->steps * settings->batch - (double)progress->used;
+}
+
 uint64_t own_data_left(const struct own_data *data, const struct progress *progress,
                        uint64_t pending)
 {
     if (!progress->is_open)
         return data->epoch_len;
+    if (samples_to_last_step(progress) <= 0)
+        return 0;
     const uint64_t len = pass_len(data, progress), used = data->used + pending;
 
     return len > used ? len - used : 0;
@@ -90,10 +103,14 @@ bool own_data_is_ahead(const struct own_data *data, const struct progress *progr
                        uint64_t pending, uint32_t unit)
 {
     const double midway = (double)own_data_left(data, progress, pending) - unit / 2.0;
+    /* Only half, because the others may hold steps from before the latest exchange. */
+    const double quota = data->share * samples_to_last_step(progress) / 2;
 
     if (data->size == 0)
         return true;
     if (data->is_last && pending == 0)
         return false;
+    if (pending > 0 && (double)(pending + unit) > quota)
+        return true;
     return midway < (1 - lead_max) * data->group_left * (double)data->size;
 }

@@ -13,6 +13,10 @@
  *
  * A member that comes late gets the size that puts it at the group's position.  It makes up for at
  * most half of its samples in that way, and skips the rest of what it has missed.
+ *
+ * Such a member does not lengthen a pass that has a number of steps.  That pass ends for all once
+ * the group has taken those steps.  A member takes at most half of its share of the remaining ones
+ * before it waits for an exchange.  Its first step after an exchange is exempt, so the pass ends.
  */
 
 #include "progress.h"

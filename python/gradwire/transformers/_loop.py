@@ -116,7 +116,7 @@ class Loop:
                 self._warn_of_idle_members()
                 self._end_steps()
             self._stop_if_asked()
-            if self._data.is_own and run.steps >= steps.stop:  # a late member would go on with its own part
+            if self._data.is_own and run.steps >= steps.stop:  # the last round may be longer than needed
                 run.stop()
         if run.is_behind:
             return
