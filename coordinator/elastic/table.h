@@ -54,7 +54,7 @@ struct group_member {
     uint64_t standby_view;    /* that has put it there */
     uint64_t retry_ns;        /* on standby: when it is measured again */
     uint32_t retries;         /* so far */
-    bool is_behind;           /* it could not catch up, and waits for retry_ns */
+    bool is_behind;           /* it could not catch up, and waits for retry_ns or a new role */
     bool needs_state;         /* on standby: it is to follow once, to be tried or as a spare copy */
     uint64_t stale_sample_ns; /* a measurement that no longer counts */
 

@@ -405,6 +405,10 @@ static void change_role(struct elastic *job, struct group_member *who, enum role
         who->stalls = (struct stalls){.count = 0};
     if (role != ROLE_STANDBY)
         who->member->plan.standby = STANDBY_NO;
+    /* A member that fell behind gets these roles when no other can do the work.  It must then count
+     * as willing, or a barrier or a further step of its script would wait for ever. */
+    if (role == ROLE_FOLLOWER || role == ROLE_ACTIVE)
+        who->is_behind = false;
     const bool keeps_transfer = who->role == (role == ROLE_STANDBY ? ROLE_STANDBY : ROLE_FOLLOWER);
 
     /* A member that was halted has ended its transfer. */
