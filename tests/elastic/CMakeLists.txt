@@ -103,6 +103,7 @@ gradwire_script_test(NAME sim_rates COMMAND sim_rates 0 5 LABELS sim quick TIMEO
 gradwire_script_test(NAME sim_elastic_costs_in_rounds COMMAND sim_elastic 87 1 costs LABELS sim TIMEOUT 300)
 gradwire_script_test(NAME sim_elastic_slow_newcomer COMMAND sim_elastic 504 1 LABELS sim TIMEOUT 300)
 gradwire_script_test(NAME sim_elastic_awaited_main COMMAND sim_elastic 441 1 LABELS sim TIMEOUT 300)
+gradwire_script_test(NAME sim_elastic_hang_in_outage COMMAND sim_elastic 274 1 LABELS sim TIMEOUT 300)
 # A member that fell behind reaches its last barrier after one or several others have finished.
 gradwire_script_test(NAME sim_elastic_behind_after_one COMMAND sim_elastic 970 1 LABELS sim TIMEOUT 300)
 gradwire_script_test(NAME sim_elastic_behind_after_several COMMAND sim_elastic 790 1 LABELS sim TIMEOUT 300)

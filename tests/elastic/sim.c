@@ -22,6 +22,7 @@ static struct setup {
     bool has_switched, has_cut_off, has_paused_too_long;
     uint32_t faults;
     const struct machine *hanging;
+    uint64_t cut_off_ns; /* when that machine last lacked its coordinator */
 } setup;
 
 static struct {
@@ -240,7 +241,8 @@ static bool is_sole_holder(const struct machine *machine)
     return waiting + 1 == p->view.size;
 }
 
-/* In some runs, one script hangs after it has handed in a part of its gradient. */
+/* In some runs, one script hangs after it has handed in a part of its gradient.  Only the
+ * coordinator can end its exchange, so the limit starts again after an outage. */
 static void hang_in_gradient(struct machine *machine)
 {
     const struct script *script = &machine->script;
@@ -253,8 +255,13 @@ static void hang_in_gradient(struct machine *machine)
     }
     if (setup.hanging != machine || world.now >= machine->hung_until_ns)
         return;
+    if (worker_is_cut_off(machine->worker))
+        setup.cut_off_ns = world.now;
+    const uint64_t task_ns = script->trainer.task_ns;
+    const uint64_t since_ns = setup.cut_off_ns > task_ns ? setup.cut_off_ns : task_ns;
+
     require(!script->participant.exchange.is_started || script->participant.reported.is_stalled ||
-                is_sole_holder(machine) || world.now < script->trainer.task_ns + 15 * second,
+                is_sole_holder(machine) || world.now < since_ns + 15 * second,
             "a hung member holds up the group");
 }
 
