@@ -35,6 +35,7 @@ gradwire_test(NAME test_elastic_rounds SOURCES test_rounds.c LIBS gradwire_objec
 gradwire_test(NAME test_elastic_comparison SOURCES test_comparison.c LIBS gradwire_objects coordinator_core LABELS lib unit)
 gradwire_test(NAME test_elastic_costs SOURCES test_costs.c LIBS gradwire_objects LABELS lib unit)
 gradwire_test(NAME test_elastic_loss_watch SOURCES test_loss_watch.c LIBS gradwire_objects LABELS lib unit)
+gradwire_test(NAME test_elastic_own_data SOURCES test_own_data.c LIBS gradwire_objects LABELS lib unit)
 set(seeds 200)
 set(costs_seeds 24)
 set(gradients_seeds 25)
