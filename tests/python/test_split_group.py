@@ -23,7 +23,7 @@ from test_split import wait_for, wait_for_all_ranks
 from gradwire import MismatchError, PeerError, _host_memory
 from gradwire._native import program
 from gradwire.torch import Elastic, Split
-from gradwire.torch.split import _run, _saving, _training
+from gradwire.torch.split import _membership, _run, _saving, _training
 from test_join_network import NAT, Machine
 from torch import distributed as dist
 
@@ -278,6 +278,23 @@ class Changes(Case):
         self.assertTrue(all(result["held"] for result in results))
         self.assertEqual(coordinator.wait(LIMIT_S), 0)
         self.assertFalse(self.has_logged("rewound"))
+
+    def test_a_newcomer_that_asks_for_a_step_at_once_holds_up_no_rank(self):
+        """Its network thread gets no time between the caller's leaving one view and asking for the next."""
+        is_late = False
+
+        def update_together(membership, update=_membership.Membership.update, **fields):
+            nonlocal is_late
+            if fields == {"wants_view": False}:
+                is_late = True
+                return
+            if is_late and fields.get("wants_view"):
+                is_late = False
+                update(membership, wants_view=False)
+            update(membership, **fields)
+
+        self.enterContext(mock.patch.object(_membership.Membership, "update", update_together))
+        self.test_a_newcomer_takes_layers_and_no_step_is_lost()
 
     def test_a_newcomer_whose_calls_differ_gets_the_error(self):
         def counting(run):

@@ -113,6 +113,7 @@ static void take_state(struct gradwire_split *member, const struct gradwire_spli
                       state->is_replaying != old->is_replaying ||
                       state->is_finished != old->is_finished ||
                       state->is_leaving != old->is_leaving;
+    rank->has_dropped_out |= old->wants_view && !state->wants_view;
     member->state = *state;
     take_progress(report, state);
     report->is_view_over = state->ended_view == rank->views;

@@ -118,11 +118,17 @@ static void send_reports(struct rank *rank)
 
     rank->report.pace.busy_ns = is_busy ? now - rank->called_ns : 0;
     rank->report.overdue_ns = is_overdue ? now - rank->due_ns : 0;
+    struct elastic_report report = rank->report;
+
+    /* The caller may already want its next view.  The other ranks wait for it until the coordinator
+     * has seen it drop out, so that wish goes into a further report. */
+    report.wants_work &= !rank->has_dropped_out;
     w = wire_writer(body, sizeof body);
-    wire_elastic_report(&w, &rank->report);
+    wire_elastic_report(&w, &report);
     send_body(rank, MSG_GROUP_REPORT, body, w.len);
     rank->is_described = true;
-    rank->has_news = false;
+    rank->has_news = report.wants_work != rank->report.wants_work;
+    rank->has_dropped_out = false;
     rank->report_ns = now + report_every_ns;
 }
 

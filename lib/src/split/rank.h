@@ -19,6 +19,7 @@ struct rank {
     uint64_t called_ns; /* of its latest call */
     uint64_t due_ns;    /* when it should need the others again; 0: there is no limit */
     bool has_news;
+    bool has_dropped_out; /* `report.wants_work` has become false since the latest report */
 
     uint64_t group;
     struct split_view view;
