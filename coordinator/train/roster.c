@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/train/roster.h>
 
+#include <math.h>
 #include <stdlib.h>
 
 static const double waited_share = 0.1; /* of the time of steps, from which their waits matter */
@@ -308,6 +309,23 @@ static void note_leaf(struct roster_node *node, const struct status *status, uin
     }
 }
 
+/* With peers, a node also waits for a CPU whenever a message wakes it, which says little. */
+static void note_slowdown(struct roster *roster, struct roster_node *node,
+                          const struct status *status)
+{
+    if (status->links_count > 0 || status->leaves == 0 || status->leaf_ns == 0 ||
+        status->step <= node->status.step)
+        return;
+    const double steps = (double)(status->step - node->status.step);
+    const double passes = ceil((double)status->leaves / steps / roster_threads(node));
+    const struct timed_steps timed = {.count = steps,
+                                      .median_ns = passes * (double)status->leaf_ns +
+                                                   (double)status->apply_ns,
+                                      .cpu_wait_ns = (double)status->cpu_wait_ns};
+
+    slowdown_add(&node->measured.slowdown, timed, roster->members->now);
+}
+
 bool roster_on_status(struct roster *roster, struct roster_node *node, const struct input *input)
 {
     struct status status;
@@ -325,6 +343,7 @@ bool roster_on_status(struct roster *roster, struct roster_node *node, const str
         return false;
     note_threads(roster, node, &status);
     note_leaf(node, &status, input->head.status.sample_wait_ns);
+    note_slowdown(roster, node, &status);
     if (node->request == MSG_RUN) {
         smooth(&node->measured.apply_ns, status.apply_ns, false);
     }

@@ -94,6 +94,7 @@ static bool happen(struct world *world, const struct plan_fault *plan, struct fa
     case PLAN_FREEZE:
         node->frozen_until = world->now + plan->length_ns;
         node->member.watch.stalled_ns += plan->length_ns;
+        node->frozen_for_cpu_ns += world->plan->freezes_for_cpu ? plan->length_ns : 0;
         break;
     case PLAN_PARTITION:
         node->dark_until = world->now + plan->length_ns;

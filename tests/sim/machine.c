@@ -122,6 +122,10 @@ static void node_step(void *state, const struct input *input, uint64_t now_ns, s
     struct input measured = *input;
 
     measured.cpu_wait_ns = cpu_wait_ns(node, input, now_ns);
+    if (input->kind == IN_COMPUTED) {
+        measured.cpu_wait_ns += node->frozen_for_cpu_ns;
+        node->frozen_for_cpu_ns = 0;
+    }
     worker_step(node->worker, &measured, now_ns, out);
     for (size_t i = 0; i < out->count; i++)
         if (out->items[i].kind == ACT_SEND && out->items[i].head.kind == MSG_CHUNK)

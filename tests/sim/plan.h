@@ -149,6 +149,7 @@ struct plan {
     struct plan_restart restart;
     uint64_t slow_from, slow_until; /* steps during which every uplink has 100 ms more delay */
     bool is_slow_for_cpu;           /* the nodes spend that delay waiting for a CPU */
+    bool freezes_for_cpu;           /* a node spends each PLAN_FREEZE waiting for a CPU */
 };
 
 void plan_make(struct plan *plan, uint64_t seed);

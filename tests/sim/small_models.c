@@ -106,6 +106,35 @@ static void longer_steps_gain(struct scenario *s)
     expect_goals(s, (struct cluster){&images, 100, 0.4, 1}, slow_link);
 }
 
+/* Node 0 is twice as fast as node 1, and the steps are too short to share. */
+static double seconds_with_pauses(struct scenario *s, uint64_t length_ns, uint64_t period_ns)
+{
+    const struct plan_fault pause = {
+        .kind = PLAN_FREEZE, .step = 100, .length_ns = length_ns, .period_ns = period_ns};
+
+    prepare_cluster(s, PROBLEM_SMALL, &(struct cluster){&table, 1000, 0.4, 4}, 2);
+    s->plan.node[1].sample_ns *= 2;
+    s->plan.freezes_for_cpu = true;
+    if (length_ns > 0)
+        add_fault(s, pause);
+    run(s);
+    return (double)s->outcome.taken_ns / 1e9;
+}
+
+/* Under a CPU quota, most steps fit between two pauses and so take their normal time. */
+static void a_throttled_node_is_replaced(struct scenario *s)
+{
+    const double steady_s = seconds_with_pauses(s, 0, 0);
+    const double throttled_s = seconds_with_pauses(s, 380 * ms, 400 * ms);
+
+    printf("a node that runs for 5 %% of the time: %.1f s, against %.1f s\n", throttled_s,
+           steady_s);
+    expect(s, "seconds with a throttled node", throttled_s, steady_s, 2 * steady_s + 10);
+    const double paused_s = seconds_with_pauses(s, 1800 * ms, 0);
+
+    expect(s, "seconds with a node that pauses once", paused_s, steady_s + 1, steady_s + 2.5);
+}
+
 bool small_models_run(const struct world_files *files, bool verbose)
 {
     static struct problem problems[PROBLEMS_ALL];
@@ -118,6 +147,7 @@ bool small_models_run(const struct world_files *files, bool verbose)
     s.verbose = verbose;
     short_steps_lose_little(&s);
     longer_steps_gain(&s);
+    a_throttled_node_is_replaced(&s);
     problem_close(&problems[PROBLEM_SMALL]);
     problem_close(&problems[PROBLEM_SMALL_AUTO]);
     return !s.failed;

@@ -56,6 +56,7 @@ struct machine {
     uint64_t frozen_until, dark_until;
     uint64_t chunk_bytes;
     uint64_t job_ended_ns;
+    uint64_t frozen_for_cpu_ns; /* since then */
 };
 
 /* The progress of a planned fault. */
