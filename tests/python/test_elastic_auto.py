@@ -127,7 +127,7 @@ class Auto(GroupCase):
             return modes == ["sync", "local", "sync"]
 
         def leaves(_, modes):
-            if modes:
+            if "local" in modes:
                 raise SystemExit(7)
 
         address = self.coordinator(2, use_all=False)
