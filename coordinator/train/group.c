@@ -73,16 +73,16 @@ static double expected_leaf_ns(const struct group *group, const struct measureme
                                   : from_rehearsal(group, measured->leaf_ns);
 }
 
-static double slowdown_of(const struct group *group, const struct roster_node *node)
+static double throttling_of(const struct group *group, const struct roster_node *node)
 {
-    return slowdown_factor(&node->measured.slowdown, group->roster->members->now);
+    return throttling_factor(&node->measured.throttling, group->roster->members->now);
 }
 
 static struct planner_node describe(const struct group *group, const struct roster_node *node)
 {
     const struct measurements *measured = &node->measured;
     const bool is_untried = measured->apply_ns == 0;
-    const double slowdown = slowdown_of(group, node);
+    const double throttling = throttling_of(group, node);
     const double alone_leaf_ns = measured->has_real_alone_leaf
                                      ? (double)measured->alone_leaf_ns
                                      : from_rehearsal(group, measured->alone_leaf_ns);
@@ -100,9 +100,9 @@ static struct planner_node describe(const struct group *group, const struct rost
     out.alone_leaf_ns = fmin(out.leaf_ns, fmax(alone_leaf_ns, out.leaf_ns / contention_max));
     if (node->status.step < group->step)
         out.alone_leaf_ns *= group->may_swap ? worth_a_trial : worth_a_swap;
-    out.leaf_ns *= slowdown;
-    out.alone_leaf_ns *= slowdown;
-    out.apply_ns *= slowdown;
+    out.leaf_ns *= throttling;
+    out.alone_leaf_ns *= throttling;
+    out.apply_ns *= throttling;
     shared_links_describe(&group->topology, node, &out);
     return out;
 }
@@ -277,7 +277,7 @@ static void log_standby(const struct group *group, const struct roster_node *nod
         group->rounds ? "raise train.workers" : "lower train.leaf or raise train.batch";
     const double median_ms = (double)(node->measured.leaf_ns + node->measured.apply_ns) / 1e6;
     const double compute_ms = group->plan.compute_ns / 1e6,
-                 leaf_ms = slowdown_of(group, node) * median_ms;
+                 leaf_ms = throttling_of(group, node) * median_ms;
     char why[ACTION_TEXT_MAX];
 
     node->member->plan.standby = STANDBY_SURPLUS;

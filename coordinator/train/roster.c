@@ -309,12 +309,17 @@ static void note_leaf(struct roster_node *node, const struct status *status, uin
     }
 }
 
-/* With peers, a node also waits for a CPU whenever a message wakes it, which says little. */
-static void note_slowdown(struct roster *roster, struct roster_node *node,
-                          const struct status *status)
+/* With peers, a node also waits for a CPU whenever a message wakes it.  Such steps therefore serve
+ * only to see whether a throttled node has recovered. */
+static void note_throttling(struct roster *roster, struct roster_node *node,
+                            const struct status *status)
 {
-    if (status->links_count > 0 || status->leaves == 0 || status->leaf_ns == 0 ||
-        status->step <= node->status.step)
+    struct throttling *throttling = &node->measured.throttling;
+    const uint64_t now = roster->members->now;
+
+    if (status->leaves == 0 || status->leaf_ns == 0 || status->step <= node->status.step)
+        return;
+    if (status->links_count > 0 && throttling_factor(throttling, now) <= 1)
         return;
     const double steps = (double)(status->step - node->status.step);
     const double passes = ceil((double)status->leaves / steps / roster_threads(node));
@@ -323,7 +328,7 @@ static void note_slowdown(struct roster *roster, struct roster_node *node,
                                                    (double)status->apply_ns,
                                       .cpu_wait_ns = (double)status->cpu_wait_ns};
 
-    slowdown_add(&node->measured.slowdown, timed, roster->members->now);
+    throttling_add(throttling, timed, now);
 }
 
 bool roster_on_status(struct roster *roster, struct roster_node *node, const struct input *input)
@@ -343,7 +348,7 @@ bool roster_on_status(struct roster *roster, struct roster_node *node, const str
         return false;
     note_threads(roster, node, &status);
     note_leaf(node, &status, input->head.status.sample_wait_ns);
-    note_slowdown(roster, node, &status);
+    note_throttling(roster, node, &status);
     if (node->request == MSG_RUN) {
         smooth(&node->measured.apply_ns, status.apply_ns, false);
     }

@@ -11,7 +11,7 @@
 #include <cluster/runtime/echo.h>
 #include <coordinator/membership/members.h>
 #include <coordinator/train/node_work.h>
-#include <coordinator/train/slowdown.h>
+#include <coordinator/train/throttling.h>
 
 /* A point of the run. */
 struct position {
@@ -31,7 +31,7 @@ struct measurements {
     bool includes_waits;                  /* for samples, in leaf_ns */
     double rtt_ns;                        /* to its nearest peer when it last had any */
     double uplink_bps;                    /* bytes a second to and from the coordinator */
-    struct slowdown slowdown;
+    struct throttling throttling;
 
     /* The best path to a different node that a probe has found (peer_probe.h). */
     struct peer_path {

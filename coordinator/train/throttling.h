@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#ifndef COORDINATOR_TRAIN_SLOWDOWN_H
-#define COORDINATOR_TRAIN_SLOWDOWN_H
+#ifndef COORDINATOR_TRAIN_THROTTLING_H
+#define COORDINATOR_TRAIN_THROTTLING_H
 
 /*
  * How many times longer a node's steps take than their median, because it waits for a CPU.  Pure
@@ -13,11 +13,11 @@
 
 #include <stdint.h>
 
-struct slowdown {
-    double running_ns, waiting_ns; /* sums over the current window */
-    double last_ratio;             /* of the window before: its length over its running time */
+struct throttling {
+    double taken_ns, running_ns; /* sums over the current window, with and without the waits */
+    double last_ratio;           /* of those sums in the window before */
     double factor;
-    uint64_t expires_ns; /* of all of these */
+    uint64_t measured_ns; /* when steps were last added; 0: never */
 };
 
 struct timed_steps {
@@ -26,9 +26,9 @@ struct timed_steps {
     double cpu_wait_ns; /* in all of them */
 };
 
-void slowdown_add(struct slowdown *slowdown, struct timed_steps steps, uint64_t now_ns);
+void throttling_add(struct throttling *throttling, struct timed_steps steps, uint64_t now_ns);
 
 /* 1 unless the node is known to be much slower than its median. */
-double slowdown_factor(const struct slowdown *slowdown, uint64_t now_ns);
+double throttling_factor(const struct throttling *throttling, uint64_t now_ns);
 
 #endif
