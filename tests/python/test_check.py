@@ -42,6 +42,35 @@ from standin_cards import Card, environment
 WITH_4_BITS = {"4 bits", "4-bit streaming", "4-bit generation", "4-bit experts"}
 UNAVAILABLE = set() if importlib.util.find_spec("bitsandbytes") else WITH_4_BITS
 WITHOUT_TRANSFORMERS = "import sys; sys.modules['transformers'] = None\n"
+ONE_PROCESS_IS_SLOW = """
+import time
+from standin_imports import after_import
+
+def slow_down(module):
+    step = module.Elastic.step
+
+    def slow_step(run):
+        time.sleep(0.5 * (run.mode == "local" and sys.argv[1] == "0"))
+        return step(run)
+
+    module.Elastic.step = slow_step
+
+after_import("gradwire.torch.elastic", slow_down)
+"""
+STEPS_ARE_TOO_SHORT = """
+from standin_imports import after_import
+
+def shorten_steps(module):
+    init = module.Elastic.__init__
+
+    def with_lower_rate(run, model, optimizer, **options):
+        optimizer.param_groups[0]["lr"] /= 8
+        init(run, model, optimizer, **options)
+
+    module.Elastic.__init__ = with_lower_rate
+
+after_import("gradwire.torch.elastic", shorten_steps)
+"""
 NOTHING_IS_EXCHANGED = """
 from standin_imports import after_import
 
@@ -104,6 +133,18 @@ class Command(Case):
         output, statuses = self.check(0, *ON_ONE_DEVICE[2:-1], "cpu", cards=[Card()], preload=WITHOUT_TRANSFORMERS)
         self.assertEqual(statuses, {**dict.fromkeys(GROUP_CHECKS, PASSED), "finetune": SKIPPED})
         self.assertIn("pip install transformers", output)
+
+    def test_processes_of_very_different_speeds_pass(self):
+        """In rounds, the faster one then takes far more steps than the plain loop."""
+        preload = WITHOUT_TRANSFORMERS + ONE_PROCESS_IS_SLOW
+        _, statuses = self.check(0, "--device", "cpu", cards=[Card()], preload=preload)
+        self.assertEqual(statuses["Elastic local"], PASSED)
+
+    def test_each_check_of_elastic_fails_when_it_learns_too_little(self):
+        preload = WITHOUT_TRANSFORMERS + STEPS_ARE_TOO_SHORT
+        output, _ = self.check(1, "--device", "cpu", cards=[Card()], preload=preload)
+        for name in ("sync", "bfloat16", "local"):
+            self.assertRegex(output, f"FAILED +Elastic {name} +differs")
 
     def test_each_check_of_the_group_fails_when_nothing_is_exchanged(self):
         preload = WITHOUT_TRANSFORMERS + NOTHING_IS_EXCHANGED

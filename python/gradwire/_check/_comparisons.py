@@ -22,8 +22,9 @@ from ._results import FAILED, RANKS, Results, Verdict, compared
 
 _STEPS, _BATCH, _MICRO_BATCH, _INPUTS, _WIDTH = 16, 32, 8, 32, 256
 _SGD = functools.partial(torch.optim.SGD, lr=0.02, momentum=0.5)  # unlike Adam, it shows an error in a gradient's scale
-# The largest differences that pass, as a part of the change that training makes. Mode "local" takes different steps.
-_LIMIT, _LIMIT_OF_16_BITS, _LIMIT_OF_LOCAL = 1e-3, 5e-2, 0.5
+# The largest differences that pass, as a part of the change that training makes to the weights or to the loss.
+_LIMIT, _LIMIT_OF_16_BITS = 1e-3, 5e-2
+_LIMIT_OF_LOSS = 0.4  # a loss of zero would differ by 0.37, so further steps cannot fail
 
 Weights = dict[str, Tensor]
 
@@ -67,6 +68,15 @@ class _Comparisons:
         return (_norm([tensor.detach().cpu() - expected[name] for name, tensor in weights.items()])
                 / _norm([expected[name] - initial[name] for name in weights]))
 
+    def _loss_difference(self, model: nn.Module) -> float:
+        """From the loss of a plain loop, as a part of that loop's reduction of it."""
+        initial, plain = _network().to(self._device), _network().to(self._device)
+        self._train(plain)
+        with torch.no_grad():
+            losses = [float(self._loss(each, self._data[:])) for each in (initial, plain, model)]
+        initial_loss, plain_loss, loss = losses
+        return abs(loss - plain_loss) / abs(initial_loss - plain_loss)
+
     def collectives(self) -> Verdict:
         """Of small integers, which every type holds exactly."""
         errors = []
@@ -104,10 +114,10 @@ class _Comparisons:
         if 0 in (moved := marks.tolist()):
             return Verdict(FAILED, f"nothing that process {moved.index(0)} has learned is in process {self._rank}")
         weights = model.state_dict()
-        difference = self._difference(weights, autocasts)
-        if mode == "local":
-            return compared(difference, _LIMIT_OF_LOCAL)._replace(checksum=checksum(list(weights.values())))
-        return compared(difference, _LIMIT_OF_16_BITS if autocasts else _LIMIT)
+        if mode == "local":  # its steps depend on the speeds of the processes, and so do its weights
+            verdict = compared(self._loss_difference(model), _LIMIT_OF_LOSS)
+            return verdict._replace(checksum=checksum(list(weights.values())))
+        return compared(self._difference(weights, autocasts), _LIMIT_OF_16_BITS if autocasts else _LIMIT)
 
 
 def _choose_device(name: str, rank: int) -> torch.device:
