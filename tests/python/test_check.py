@@ -71,6 +71,20 @@ def shorten_steps(module):
 
 after_import("gradwire.torch.elastic", shorten_steps)
 """
+A_WEIGHT_IS_HUGE = """
+from standin_imports import after_import
+
+def spoil_a_bias(module):
+    init = module.Elastic.__init__
+
+    def with_huge_bias(run, model, *arguments, **options):
+        model[0].bias.data[0] = 1e4  # the next layer is a tanh, so the loss hardly shows it
+        init(run, model, *arguments, **options)
+
+    module.Elastic.__init__ = with_huge_bias
+
+after_import("gradwire.torch.elastic", spoil_a_bias)
+"""
 NOTHING_IS_EXCHANGED = """
 from standin_imports import after_import
 
@@ -140,11 +154,11 @@ class Command(Case):
         _, statuses = self.check(0, "--device", "cpu", cards=[Card()], preload=preload)
         self.assertEqual(statuses["Elastic local"], PASSED)
 
-    def test_each_check_of_elastic_fails_when_it_learns_too_little(self):
-        preload = WITHOUT_TRANSFORMERS + STEPS_ARE_TOO_SHORT
-        output, _ = self.check(1, "--device", "cpu", cards=[Card()], preload=preload)
-        for name in ("sync", "bfloat16", "local"):
-            self.assertRegex(output, f"FAILED +Elastic {name} +differs")
+    def test_each_check_of_elastic_fails_on_a_wrong_result(self):
+        for fault in (STEPS_ARE_TOO_SHORT, A_WEIGHT_IS_HUGE):
+            output, _ = self.check(1, "--device", "cpu", cards=[Card()], preload=WITHOUT_TRANSFORMERS + fault)
+            for name in ("sync", "bfloat16", "local"):
+                self.assertRegex(output, f"FAILED +Elastic {name} +differs")
 
     def test_each_check_of_the_group_fails_when_nothing_is_exchanged(self):
         preload = WITHOUT_TRANSFORMERS + NOTHING_IS_EXCHANGED

@@ -24,7 +24,8 @@ _STEPS, _BATCH, _MICRO_BATCH, _INPUTS, _WIDTH = 16, 32, 8, 32, 256
 _SGD = functools.partial(torch.optim.SGD, lr=0.02, momentum=0.5)  # unlike Adam, it shows an error in a gradient's scale
 # The largest differences that pass, as a part of the change that training makes to the weights or to the loss.
 _LIMIT, _LIMIT_OF_16_BITS = 1e-3, 5e-2
-_LIMIT_OF_LOSS = 0.4  # a loss of zero would differ by 0.37, so further steps cannot fail
+# In mode "local", half as many steps change the loss by 0.38, and many small steps change the weights by 1.5.
+_LIMIT_OF_LOCAL_LOSS, _LIMIT_OF_LOCAL_WEIGHTS = 0.5, 3
 
 Weights = dict[str, Tensor]
 
@@ -114,10 +115,14 @@ class _Comparisons:
         if 0 in (moved := marks.tolist()):
             return Verdict(FAILED, f"nothing that process {moved.index(0)} has learned is in process {self._rank}")
         weights = model.state_dict()
-        if mode == "local":  # its steps depend on the speeds of the processes, and so do its weights
-            verdict = compared(self._loss_difference(model), _LIMIT_OF_LOSS)
-            return verdict._replace(checksum=checksum(list(weights.values())))
-        return compared(self._difference(weights, autocasts), _LIMIT_OF_16_BITS if autocasts else _LIMIT)
+        difference = self._difference(weights, autocasts)
+        if mode != "local":
+            return compared(difference, _LIMIT_OF_16_BITS if autocasts else _LIMIT)
+        # The steps depend on the speeds of the processes, so the weights can show only a gross error.
+        verdict = compared(difference, _LIMIT_OF_LOCAL_WEIGHTS)
+        if verdict.status != FAILED:
+            verdict = compared(self._loss_difference(model), _LIMIT_OF_LOCAL_LOSS)
+        return verdict._replace(checksum=checksum(list(weights.values())))
 
 
 def _choose_device(name: str, rank: int) -> torch.device:
