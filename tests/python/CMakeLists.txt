@@ -7,7 +7,7 @@ endif()
 
 set(with_package env PYTHONPATH=${PROJECT_SOURCE_DIR}/python PYTHONDONTWRITEBYTECODE=1)
 foreach(part binary_frames eviction group host_memory init_arrays job_kind join keys launcher_ranks migrations model option_values phases project rdt rdt_readiness session version warnings
-    predictions lazy_imports builtin_commands memory_file text_files ignore)
+    predictions lazy_imports builtin_commands whole_models memory_file text_files ignore)
   gradwire_script_test(NAME python_${part} LABELS python e2e TIMEOUT 180
     COMMAND ${with_package} python3 tests/python/test_${part}.py)
 endforeach()
