@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: MIT
 #
-# The arithmetic of the dispatcher's blocks, for both programs: products, sums, searches and inference.
+# The arithmetic of the dispatcher's blocks, for both programs and for compute/: products, sums, searches and inference.
+set(CMAKE_POSITION_INDEPENDENT_CODE ON)
+set(CMAKE_C_VISIBILITY_PRESET hidden)
+
 add_library(blocks STATIC band_sum.c search/candidates.c elements.c search/exact_score.c inference.c kernel.c search/keys.c layer_threads.c scratch.c
   search/search_check.c search/search_filter.c search/principal_axes.c screen.c search/search_method.c search/search_tile.c fingerprint.c tile_compute.c
   file_fingerprint.c matrix_file.c strip_pool.c ops/inference.c ops/product.c ops/search.c ops/sum.c
