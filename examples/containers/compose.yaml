@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: MIT
 #
-# An encrypted search on a coordinator and two nodes; see docs/guide/containers.md.
+# An encrypted search on a coordinator and two nodes; see docs/guide/launchers.md.
 # It needs `key` and `work/vectors.npy` beside this file, and writes `work/neighbours.npz`.
 name: gradwire
 

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: MIT
 #
-# An encrypted search on three pods, for Kubernetes 1.31 or later; see docs/guide/containers.md.
+# An encrypted search on three pods, for Kubernetes 1.31 or later; see docs/guide/launchers.md.
 # It needs the Secret gradwire-key, and vectors.npy in the volume of the claim gradwire-work.
 
 # This gives the first pod the name search-0.search.

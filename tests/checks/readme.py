@@ -3,7 +3,7 @@
 """The commands in README.md, docs/guide and the results page work as written.
 
 readme.py BUILD.  Programs, their options and the files of the tree are there; nothing is trained.
-Each command in README.md and in the opening of a guide is also taken by a test; see tests/e2e/manual.py.
+A test also takes each command in README.md, in the opening of a guide, and in a section that any test names; see tests/e2e/manual.py.
 """
 import functools
 import itertools
@@ -67,11 +67,11 @@ def commands_of(page):
 
 def untested():
     sources = "".join(path.read_text() for path in ROOT.glob("tests/*/*.py"))
-    calls = re.findall(r'manual\.commands?\("([\w-]+)"(?:, "([^"]*)")?', sources)
+    calls = re.findall(r'manual\.commands?\("([\w./#-]+)"(?:, "([^"]*)")?', sources)
     taken = {(page, line) for page, start in calls for line in manual.lines(page, start)}
     stages = re.findall(r"(?m)^stage_(\S+)\(\)", (ROOT / ".ci/run").read_text() + (ROOT / ".ci/full").read_text())
-    return [f"{page}.md: {line}: is run by no test"
-            for page in ("README", *sorted(path.stem for path in ROOT.glob("docs/guide/*.md")))
+    pages = {"README", *(path.stem for path in ROOT.glob("docs/guide/*.md")), *(page for page, _ in calls)}
+    return [f"{page}: {line}: is run by no test" for page in sorted(pages)
             for line in manual.lines(page) if (page, line) not in taken and STAGES.get(line) not in stages]
 
 

@@ -161,7 +161,7 @@ def jobs():
     """The hosts are aliases, one with settings for interactive use and one behind a jump host."""
     with Place() as place:
         write_inputs(place)
-        words = manual.command("ssh", "gradwire nearest")
+        words = manual.command("clusters", "gradwire nearest")
         out, error = finish(start(place, *words[1:], "--nodes", 3, "--json"))
         assert json.loads(out)["nodes"] == 3 and "Authorized" not in error, error
         assert all(json.loads(line) for line in error.splitlines())

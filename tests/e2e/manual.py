@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""The commands of README.md and of each guide's opening, which is the text up to its second section.
+"""The commands of README.md, of each guide's opening, which is the text up to its second section, and of named sections.
 
 tests/checks/readme.py fails if no test takes one of them.  It looks for calls of manual.command and manual.commands, so
 their `page` and `start` must be literals.
@@ -22,10 +22,19 @@ dataset = torch.utils.data.TensorDataset(torch.randn(64, 2), torch.ones(64, 1))
 
 
 def opening(page):
-    """`page` is README, or the name of a guide without .md."""
+    """`page` is README, or the name of a guide without .md. With #ANCHOR, it is that section up to the next heading."""
     if page == "README":
         return (ROOT / "README.md").read_text()
-    return "".join(re.split(r"(?m)^## ", (ROOT / f"docs/guide/{page}.md").read_text())[:2])
+    name, _, anchor = page.partition("#")
+    text = (ROOT / f"docs/guide/{name}.md").read_text()
+    if not anchor:
+        return "".join(re.split(r"(?m)^## ", text)[:2])
+    (section,) = [part for part in re.split(r"(?m)^##+ ", text) if anchor_of(part.partition("\n")[0]) == anchor]
+    return section
+
+
+def anchor_of(title):
+    return re.sub(r"[^\w -]", "", title).lower().replace(" ", "-")
 
 
 def fenced(text, language):

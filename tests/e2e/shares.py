@@ -25,7 +25,7 @@ def guide() -> None:
     with Files() as place:
         a, b = integers(30, 40), integers(40, 20).astype("f4")
         place.save(a=a, b=b)
-        words = manual.command("shares", changes={"/mnt/share": str(place.path)})
+        words = manual.command("../reference/machines#network-shares", changes={"/mnt/share": str(place.path)})
         finish(place.start(*manual.from_source(words, BIN)))
         assert_equal(np.load(place.path / "c.npy"), a @ b)
 

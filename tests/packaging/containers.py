@@ -166,7 +166,7 @@ def check_job(engine):
 
 
 def check_image(engine):
-    build, search = manual.commands("containers")
+    build, search = manual.commands("launchers#containers")
     assert build[build.index("-f") + 1] == "packaging/Containerfile" and build[-1] == "."
     command = search[search.index(build[build.index("-t") + 1]) + 1 :]
     work = engine.folder(0o755, 1234, 1234)

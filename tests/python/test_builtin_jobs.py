@@ -197,12 +197,12 @@ class FaultTest(PoolCase):
         self.start("host", *manual.command("README", "gradwire train", {r"examples/\S+": "run.json"})[1:]).expect(0)
         self.start("host", *manual.command("README", "gradwire matmul")[1:]).expect(0)
         (self.home / "c.npy").unlink()
-        search = manual.command("pools", "gradwire nearest")
+        search = manual.command("join#pools", "gradwire nearest")
         self.assertEqual(manual.command("README", "gradwire nearest"), search)
         first = self.start("host", *search[1:], *LOOPBACK)
         first.expect(0)
-        self.start("a", *manual.command("pools", "gradwire join", {r"gw1\S+": first.ticket()})[1:])
-        self.start("host", *manual.command("pools", "gradwire matmul")[1:], "--nodes", 2, *PATIENT).expect(0)
+        self.start("a", *manual.command("join#pools", "gradwire join", {r"gw1\S+": first.ticket()})[1:])
+        self.start("host", *manual.command("join#pools", "gradwire matmul")[1:], "--nodes", 2, *PATIENT).expect(0)
         self.check_product()
 
     def test_join_passes_idle_priority_to_its_node(self):

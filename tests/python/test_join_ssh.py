@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""The recipes of docs/guide/networks.md: OpenSSH in namespaces that drop UDP, and a single forwarded port."""
+"""The recipes of docs/guide/join.md: OpenSSH in namespaces that drop UDP, and a single forwarded port."""
 import os
 import re
 import shutil
@@ -70,19 +70,19 @@ class SshTest(RecipeCase):
 
     def tunnel(self, direction):
         """Runs the guide's command for this server, and returns when its port is open."""
-        (words,) = [words for words in manual.commands("networks", "tunnel", {"me@": "root@"})
+        (words,) = [words for words in manual.commands("join#through-ssh", "tunnel", {"me@": "root@"})
                     if direction in words and words[-1] == f"root@{self.server}"]
         client, entrance = ("joiner", "joiner") if direction == "-L" else ("host", self.server)
         port = words[-2].partition(":")[0]
         wait_until(lambda: not self.listens(entrance, port))
-        (function,) = manual.lines("networks", "tunnel()")
+        (function,) = manual.lines("join#through-ssh", "tunnel()")
         script = f'{function}\ntunnel "$@"'
         process = self.background(client, "bash", "-c", script, "bash", "-F", self.root / "ssh/client", *words[1:])
         self.wait_for_port(entrance, port, process)
         return process
 
     def join(self, ticket, *options):
-        words = manual.command("networks", "gradwire join", {TICKET: ticket})
+        words = manual.command("join#through-ssh", "gradwire join", {TICKET: ticket})
         return self.start("joiner", *words[1:], *options, answer="yes\n")
 
     def train(self):

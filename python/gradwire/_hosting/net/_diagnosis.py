@@ -48,7 +48,7 @@ def _path_advice(address: Address, error: Error) -> list[str]:
                 _TUNNEL_ADVICE]
     if error.tcp_errno in (errno.ECONNRESET, errno.ENODATA):
         return [f"On the machine that forwards {address}: check that it leads to the port at which the host listens. "
-                "A dead session of `ssh -R` may still hold it; the tunnel of docs/guide/networks.md prevents that."]
+                "A dead session of `ssh -R` may still hold it; the tunnel of docs/guide/join.md prevents that."]
     if address.is_loopback():
         return [f"On this machine: {address} is its own address. If the host is a different machine, start the tunnel "
                 "that leads there."]
