@@ -57,6 +57,7 @@ static const struct old_default {
     {1, "train.outer.lr", "1", LOCAL},
     {1, "train.outer.nesterov", "false", LOCAL},
     {1, "cluster.use_all_nodes", .value = "false"},
+    {2, "model.math", "\"standard\"", WITH("model", NULL)},
 };
 
 uint32_t config_migration_format(const json_t *root, uint32_t unstated)

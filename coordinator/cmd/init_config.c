@@ -38,8 +38,6 @@ static void print_model(FILE *out, const struct init_task *task, bool regression
     fprintf(out, ",  // %s\n",
             shape.height * shape.width > 1 ? "channels, height, width"
                                            : "values per sample, after encoding");
-    if (is_image(shape))
-        fputs("    \"math\": \"fast\",  // fewer multiplications in 3 x 3 convolutions\n", out);
     fputs("    \"layers\": [\n", out);
     for (uint32_t filters = 16; is_image(shape); shape.height /= 2, shape.width /= 2) {
         fprintf(out,

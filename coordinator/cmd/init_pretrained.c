@@ -82,7 +82,6 @@ void init_pretrained_print_model(FILE *out, const struct init_pretrained *net, u
                                  const char *loss, bool normalizes)
 {
     fprintf(out, "{\n    \"input\": [3, %d, %d],\n", PRETRAINED_SIDE, PRETRAINED_SIDE);
-    fputs("    \"math\": \"fast\",\n", out);
     print_block(out, net);
     fputs("    \"layers\": [\n", out);
     if (normalizes) { /* ImageNet's statistics */

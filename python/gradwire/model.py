@@ -17,7 +17,7 @@ from . import _data, _labels, _safetensors, _tables
 from ._coordinator import FilePath, Json, call, sets, to_json, write_config
 from ._data import Data
 from ._frames import FILE, LAYOUT, Frame, is_frame, was_frame
-from ._model_migration import FORMAT, upgraded_data
+from ._model_migration import FORMAT, upgraded
 from ._predictions import Predictions
 from ._scratch import SCRATCH, keep, remove_with, scratch_prefix
 from ._shares import replace_file
@@ -43,13 +43,13 @@ def _saved_config(file: Path, content: bytes) -> Json | None:
         if text is None and not file.with_name("run.jsonl").exists():
             return None
         config = json.loads(text or file.with_name("config.json").read_bytes())
-        data = upgraded_data(config, str(file))
+        current = upgraded(config, str(file))
         spellings = config.get("spellings", []) if text else _labels.spellings(config["data"]["train"])
         columns = config.get("columns", [])
         if was_frame(config["data"]["train"]):
             columns = [column["name"] for column in _safetensors.preprocessing(content).get("columns", [])
                        if column["role"] != "answer"]
-        return {"model": dict(config["model"]), "data": _data.without_files(data), "spellings": spellings,
+        return {"model": dict(current["model"]), "data": _data.without_files(current["data"]), "spellings": spellings,
                 "columns": columns,
                 "label_type": np.dtype(config["label_type"]).str if config.get("label_type") else ""}
     except InputError:
@@ -96,10 +96,10 @@ class Model:
     _temporary: Path | None = None  # a run directory to delete once its run is complete
 
     def __init__(self, input: int | Sequence[int], layers: Sequence[Layer], loss: str | Json = "cross_entropy", *,
-                 blocks: Json | None = None, fuse: bool = True, math: str = "standard") -> None:
+                 blocks: Json | None = None, fuse: bool = True, math: str = "fast") -> None:
         self._model: Json = {"input": np.atleast_1d(input).tolist(), "layers": list(layers), "loss": loss}
         self._model |= ({"blocks": blocks} if blocks else {}) | ({} if fuse else {"fuse": False})
-        self._model |= {} if math == "standard" else {"math": math}
+        self._model |= {} if math == "fast" else {"math": math}
         answers = "labels" if _data.has_classes(loss, None) else "targets"
         self._data = _data.without_files({"train": {"images": "", answers: ""}})
         self.plan()
@@ -113,7 +113,8 @@ class Model:
     def __setstate__(self, state: Json) -> None:
         stored = state | {"model": state["_model"], "data": state["_data"]}
         self.__dict__.update({key: value for key, value in state.items() if key != "format"})
-        self._data = _data.without_files(upgraded_data(stored, "the pickled model"))
+        current = upgraded(stored, "the pickled model")
+        self._model, self._data = current["model"], _data.without_files(current["data"])
 
     def _trained(self) -> bytes:
         if self._weights is None:

@@ -25,8 +25,9 @@ from workspace import FIXTURES, Workspace, finish
 SOURCE = FIXTURES.parents[2]
 PR_CAPBSET_DROP, CAP_DAC_OVERRIDE = 24, 1
 HERE = "--standalone 0 --threads 1"
-NEWER = "has format 3, and this release reads up to 2"
+NEWER = "has format 4, and this release reads up to 3"
 ADDED_SINCE_0_1_0 = {
+    "model": {"math": "standard"},
     "data": {
         "validation": 0,
         "standardize": False,
@@ -94,11 +95,11 @@ def restore_run(work, name):
     return work.path / name
 
 
-def assert_refused_untouched(work, directory, commands):
+def assert_refused_untouched(work, directory, commands, refusal=NEWER):
     before = contents(directory)
     for command in commands:
         error = finish(work.coordinator(command), 2)[1]
-        assert NEWER in error, (command, error)
+        assert refusal in error, (command, error)
         assert contents(directory) == before, command
 
 
@@ -114,7 +115,7 @@ def every_value_is_stated(work):
     stored = flattened(json.loads(work.text("stopped/local/config.json")))
     del stored["cluster.kernel"]
     upgraded = flattened(work.result("plan stopped/local/config.json")["configuration"])
-    assert upgraded == stored | flattened(ADDED_SINCE_0_1_0) | {"format": 2}, upgraded
+    assert upgraded == stored | flattened(ADDED_SINCE_0_1_0) | {"format": 3}, upgraded
     # `init` wrote such files for images.
     config = json.loads(work.text("ed2dce32/configs/pixels.json"))
     for reads_all, suffixes in ((True, None), (False, [".jpg", ".jpeg", ".png"])):
@@ -162,7 +163,7 @@ def run_on_bad_disks(work):
     process = work.coordinator(f"resume {run} {slowly}")
     work.wait_for_steps(process, run.name, len(json_lines(stored_log)) + 3)
     kill(process)
-    assert {json.loads(path.read_text()).get("format") for path in run.glob("ckpt-*[0-9]/state.json")} == {None, 2}
+    assert {json.loads(path.read_text()).get("format") for path in run.glob("ckpt-*[0-9]/state.json")} == {None, 3}
     work.run(f"resume {run} {HERE}")
     assert stopped.completed(work, run.name, stored_log)["outcome"] == "done"
     assert (run / "config.json").read_bytes() == before[pathlib.Path("config.json")]
@@ -180,7 +181,7 @@ def same_command_after_the_end(work):
     (work.path / "old.json").write_text(json.dumps({"format": 1} | config))
     work.run(f"train old.json {HERE} --out done")
     stored = work.path / "done/config.json"
-    stored.write_text(stored.read_text().replace('"format": 2', '"format": 1'))
+    stored.write_text(stored.read_text().replace('"format": 3', '"format": 1'))
     (work.path / "old.json").write_text(json.dumps(config))
     for out, text in (("new", "set model.input to [2]"), ("done", "done: this run finished after 3 steps")):
         error = finish(work.coordinator(f"train old.json {HERE} --out {out}"), 2)[1]
@@ -206,8 +207,8 @@ def newer_run(work):
     shutil.copytree(work.path / "new", work.path / "continued")
     config, state = work.path / "new/config.json", max(work.path.glob("continued/ckpt-*/state.json"))
     for path in (config, state):
-        assert '"format": 2' in path.read_text()
-        path.write_text(path.read_text().replace('"format": 2', '"format": 3'))
+        assert '"format": 3' in path.read_text()
+        path.write_text(path.read_text().replace('"format": 3', '"format": 4'))
     for run in ("new", "continued"):
         commands = [f"resume {run} {HERE}", f"{train} --out {run} --resume", f"{train} --out other --replay {run}"]
         commands += [f"status {run}", f"explain {run}", f"verify {run} {run}"]
@@ -238,13 +239,13 @@ def saved_models(work):
         assert copy.predict_proba(table).tolist() == expected
     assert contents(old) == before
 
-    assert saved.read_bytes().count(b'\\"format\\": 2') == 1
-    saved.write_bytes(saved.read_bytes().replace(b'\\"format\\": 2', b'\\"format\\": 3'))
-    (old / "config.json").write_text(json.dumps(json.loads(before[pathlib.Path("config.json")]) | {"format": 3}))
+    assert saved.read_bytes().count(b'\\"format\\": 3') == 1
+    saved.write_bytes(saved.read_bytes().replace(b'\\"format\\": 3', b'\\"format\\": 4'))
+    (old / "config.json").write_text(json.dumps(json.loads(before[pathlib.Path("config.json")]) | {"format": 4}))
     for path in (saved, old):
         error = refusal(lambda path=path: gradwire.Model.load(path))
         assert NEWER in error and str(path) in error, error
-    assert NEWER in refusal(lambda: model.__setstate__(model.__getstate__() | {"format": 3}))
+    assert NEWER in refusal(lambda: model.__setstate__(model.__getstate__() | {"format": 4}))
 
 
 def open_group(work, limit=None, text="listening"):
@@ -291,7 +292,8 @@ def newer_group(work):
     shutil.copytree(work.path / "0.8.0/groups/killed", work.path / "run")
     (work.path / "run/is-group").write_text("3\n")
     commands = [f"group --listen {free_address()} --out run", "group --show-stored --out run"]
-    assert_refused_untouched(work, work.path / "run", [*commands, "status run", "explain run"])
+    commands += ["status run", "explain run"]
+    assert_refused_untouched(work, work.path / "run", commands, "has format 3, and this release reads up to 2")
 
 
 CASES = (

@@ -486,7 +486,6 @@ def init_and_predict():
     assert "skipped 1 file" in run("init", "images").stdout
     training = json.loads(re.sub("//.*", "", pathlib.Path("run.json").read_text()))["train"]
     assert training["batch"] >= 2 * training["leaf"], "a second node would have no leaf"
-    assert '"math": "fast"' in pathlib.Path("run.json").read_text()
     model = Run("--set", "train.epochs=10")
     rows = model.predict("images")
     assert len(rows) == 20 and all(row["file"].startswith(row["prediction"]) for row in rows), rows

@@ -206,7 +206,7 @@ void net_print(const struct nn_description *description, FILE *out)
             fputc(',', out);
         print_layer(&description->layers[i], out);
     }
-    fprintf(out, "]%s}", description->fast_math ? ",\"math\":\"fast\"" : "");
+    fprintf(out, "],\"math\":\"%s\"}", description->fast_math ? "fast" : "standard");
 }
 
 float net_value(uint64_t seed, uint64_t idx)

@@ -55,8 +55,8 @@ class ModelTest(unittest.TestCase):
     def test_fast_math_reaches_nodes_and_saved_models(self):
         network = [layers.conv(16, 3, pad=1), layers.relu(), layers.conv(17, 3, pad=1), layers.dense(3)]
         images, labels = X.reshape(-1, 1, 4, 4), Y[:64]
-        standard, fast, on_nodes = (gradwire.Model([1, 4, 4], network, math=math)
-                                    for math in ("standard", "fast", "fast"))
+        standard, fast, on_nodes = (gradwire.Model([1, 4, 4], network, **options)
+                                    for options in ({"math": "standard"}, {"math": "fast"}, {}))
         for model, nodes in ((standard, 0), (fast, 0), (on_nodes, 2)):
             model.fit(images, labels, epochs=1, nodes=nodes)
         self.assertEqual(fast.weights_xxh3, on_nodes.weights_xxh3)
@@ -64,6 +64,11 @@ class ModelTest(unittest.TestCase):
         fast.save(self.dir / "fast.safetensors")
         loaded = gradwire.Model.load(self.dir / "fast.safetensors")
         np.testing.assert_array_equal(loaded.predict_proba(images[5:8]), fast.predict_proba(images)[5:8])
+        for state, expected in (({}, fast), ({"format": 2}, standard)):  # That format had another default.
+            fast.__setstate__(fast.__getstate__() | state)
+            copy = fast.__sklearn_clone__()
+            copy.fit(images, labels, epochs=1)
+            self.assertEqual(copy.weights_xxh3, expected.weights_xxh3)
         with self.assertRaisesRegex(gradwire.InputError, 'model.math.*must be "standard" or "fast", got "quick"'):
             gradwire.Model([1, 4, 4], network, math="quick")
 

@@ -420,7 +420,7 @@ static int build(struct nn_model **out, const json_t *root, struct nn_shape inpu
                                          .layers = layers,
                                          .unfused = json_is_false(json_object_get(root, "fuse")),
                                          .fast_math =
-                                             is_text(json_object_get(root, "math"), "fast")};
+                                             !is_text(json_object_get(root, "math"), "standard")};
     int err = parse_layers(expansion->layers, layers, &description.count, error);
 
     if (err == 0)

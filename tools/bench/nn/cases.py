@@ -7,7 +7,7 @@ from typing import NamedTuple
 class Side(NamedTuple):
     label: str
     peer: str = ""  # This is a name in peer.py, or "" for Gradwire.
-    fast_math: bool = False
+    math: str = "fast"
     threads: int = 1
 
 
@@ -26,7 +26,7 @@ class Case(NamedTuple):
 
 
 GRADWIRE = Side("Gradwire")
-FAST = Side("Gradwire, fast math", fast_math=True)
+STANDARD = Side("Gradwire, standard math", math="standard")
 TWO_THREADS = Side("Gradwire, two threads", threads=2)
 BFLOAT16 = Side("PyTorch, bfloat16", "torch-bfloat16")
 _PYTORCH = (Side("PyTorch", "torch"), Side("torch.compile", "torch-compile"))
@@ -40,13 +40,15 @@ CASES = {
     "wide": Case("Training the wide MLP", "train", "wide", 256, (GRADWIRE, *_TRAINERS), 3, 3, settling_steps=117),
     "table": Case("Training on a table", "train", "table", 128, (GRADWIRE, *_TRAINERS), 500, 200),
     "200x3": Case("Training the 3 x 200 network", "train", "200x3", 128, (GRADWIRE, *_TRAINERS), 100, 80),
-    "resnet18": Case("Training ResNet-18", "train", "resnet18", 8, (GRADWIRE, FAST, *_TRAINERS), 2, 1, rounds=5),
+    "resnet18": Case("Training ResNet-18", "train", "resnet18", 8, (GRADWIRE, STANDARD, *_TRAINERS), 2, 1, rounds=5),
     "resnet50-image": Case(
-        "One image through ResNet-50", "infer", "resnet50", 1, (GRADWIRE, FAST, TWO_THREADS, *_RUNTIMES), 3, 3
+        "One image through ResNet-50", "infer", "resnet50", 1, (GRADWIRE, STANDARD, TWO_THREADS, *_RUNTIMES), 3, 3
     ),
     "lenet": Case("Training LeNet-5", "train", "lenet", 256, (GRADWIRE, TWO_THREADS, *_PYTORCH), 10, 10),
-    "cnn": Case("Training the residual CNN", "train", "cnn", 256, (GRADWIRE, FAST, TWO_THREADS, *_PYTORCH), 2, 1, 5),
-    "resnet50": Case("Training ResNet-50", "train", "resnet50", 8, (GRADWIRE, FAST, *_PYTORCH), 2, 1, rounds=3),
+    "cnn": Case(
+        "Training the residual CNN", "train", "cnn", 256, (GRADWIRE, STANDARD, TWO_THREADS, *_PYTORCH), 2, 1, 5
+    ),
+    "resnet50": Case("Training ResNet-50", "train", "resnet50", 8, (GRADWIRE, STANDARD, *_PYTORCH), 2, 1, rounds=3),
     "mlp-image": Case("One image through the MLP", "infer", "mlp", 1, _SMALL_INFERENCE, 100, 1000),
     "mlp-batch": Case("256 images through the MLP", "infer", "mlp", 256, _SMALL_INFERENCE, 10, 30),
     "lenet-image": Case("One image through LeNet-5", "infer", "lenet", 1, _SMALL_INFERENCE, 100, 1000),

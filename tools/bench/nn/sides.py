@@ -93,16 +93,17 @@ def exported(case: Case, config: Path, python: str) -> Path:
 def _commands(case: Case, directory: Path, python: str) -> Iterator[list[str]]:
     """Writes the case's files into `directory`, and yields the command of each side."""
     config = workloads.config_of(case, directory)
-    standard, fast = directory / "standard.json", directory / "fast.json"
-    standard.write_text(json.dumps(config))
-    fast.write_text(json.dumps(config | {"model": config["model"] | {"math": "fast"}}))
-    exports = [exported(case, standard, python)] if case.task == "infer" else []
+    default = directory / "default.json"
+    default.write_text(json.dumps(config))
+    exports = [exported(case, default, python)] if case.task == "infer" else []
     for side in case.sides:
         if side.peer:
-            words = [*_WITHOUT_NETWORK, python, _PEER, side.peer, case.model, standard, *exports]
+            words = [*_WITHOUT_NETWORK, python, _PEER, side.peer, case.model, default, *exports]
         else:
             values = [path / "values.f32" for path in exports]
-            words = [BENCH, case.task, fast if side.fast_math else standard, side.threads, *values]
+            own = directory / f"{side.math}.json"
+            own.write_text(json.dumps(config | {"model": config["model"] | {"math": side.math}}))
+            words = [BENCH, case.task, own, side.threads, *values]
         yield list(map(str, words))
 
 

@@ -103,12 +103,11 @@ def _model_and_training(model: str) -> tuple[Record, Record]:
 
 
 def config_of(case: Case, directory: Path) -> Record:
-    """Returns a run with standard math and whole batches that is long enough for the case.
+    """Returns a run with whole batches that is long enough for the case.
 
     Data that it invents goes into `directory`.
     """
     model, train = _model_and_training(case.model)
-    model.pop("math", None)
     if case.task == "infer":
         return {"model": model, "data": {"train": {"folder": "unused"}}, "train": {"epochs": 1, "batch": case.batch}}
     data, samples = _data(case.model, directory)
