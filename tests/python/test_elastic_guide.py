@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""The scripts and commands that open the guides on Elastic run as written, except those for launchers."""
+"""The scripts and commands of the guide on Elastic run as written, except those for launchers."""
 import math
 import sys
 import types
@@ -16,8 +16,8 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "e2e"))
 import manual  # noqa: E402
 
 
-def run_opening(guide, **names):
-    exec(manual.blocks(guide, "python")[0], names := {"torch": torch, **names})
+def run_script(section, **names):
+    exec(manual.blocks(section, "python")[0], names := {"torch": torch, **names})
     return names
 
 
@@ -44,10 +44,9 @@ assert torch.equal(torch.load("model.pt")["weight"], model.weight)
         start_script(self, manual.command("elastic", "python")).result()
 
     @forked
-    def test_data_and_checkpoints(self):
-        for guide in ("elastic-data", "elastic-checkpoints"):
-            exec(manual.PROBLEM, problem := {})
-            self.assertEqual(run_opening(guide, **problem)["run"].steps, 3)
+    def test_named_checkpoint(self):
+        exec(manual.PROBLEM, problem := {})
+        self.assertEqual(run_script("elastic#stop-and-resume", **problem)["run"].steps, 3)
         self.assertTrue(torch.equal(torch.load("runs/mine/final.pt")["model"]["weight"], problem["model"].weight))
 
     def test_elastic_by_hand(self):
@@ -62,10 +61,11 @@ assert torch.equal(torch.load("model.pt")["weight"], model.weight)
         model = NextToken(4, 4)
         model.bias = torch.nn.Parameter(torch.zeros(4))
         muon, adamw = torch.optim.Muon([model.weight]), torch.optim.AdamW([model.bias])
-        names = run_opening("elastic-loops", Elastic=Elastic, math=math, AveragedModel=swa_utils.AveragedModel,
-                            get_ema_multi_avg_fn=swa_utils.get_ema_multi_avg_fn, model=model, muon=muon, adamw=adamw,
-                            warm_muon=constant_rate(muon), warm_adamw=constant_rate(adamw), validate=lambda _: 1.0,
-                            data=[{"labels": torch.tensor([i % 4, i % 3])} for i in range(70)])
+        names = run_script("elastic#a-complete-loop", Elastic=Elastic, math=math,
+                           AveragedModel=swa_utils.AveragedModel,
+                           get_ema_multi_avg_fn=swa_utils.get_ema_multi_avg_fn, model=model, muon=muon, adamw=adamw,
+                           warm_muon=constant_rate(muon), warm_adamw=constant_rate(adamw), validate=lambda _: 1.0,
+                           data=[{"labels": torch.tensor([i % 4, i % 3])} for i in range(70)])
         self.assertEqual(names["run"].steps, 4)  # one epoch that improves, and three that do not
         self.assertEqual(torch.load("model.pt")["n_averaged"], 4)
 
