@@ -3,7 +3,7 @@
 #define TRAIN_ROUND_RULE_H
 
 /*
- * The arithmetic of ROUND_RULE_EQUALIZED; docs/reference/update-rules.md has its formulas.
+ * The arithmetic of ROUND_RULE_EQUALIZED; docs/design/strategies.md has its formulas.
  *
  * DESIGN: the workers take fewer steps than one node would, and their mean is far less noisy than
  * its weights.  The rule spends that margin on longer steps, above all in the weak directions of

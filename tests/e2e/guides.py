@@ -156,7 +156,8 @@ def run_on_terminal(place, words, expected):
 
 
 def dashboard_and_monitoring():
-    (train,), (status, top, drain, stop) = manual.commands("dashboard"), manual.commands("monitoring")
+    (train,) = manual.commands("monitoring#the-dashboard")
+    status, top, drain, stop = manual.commands("monitoring")
     with checkout(ENDLESS) as place:
         coordinator = start(place, train)
         steps_done(place, "runs/a", 1)

@@ -2,7 +2,7 @@
 #ifndef COORDINATOR_ELASTIC_PLAN_POLICY_H
 #define COORDINATOR_ELASTIC_PLAN_POLICY_H
 
-/* The thresholds of an elastic group.  docs/reference/planner.md states the rules that use them. */
+/* The thresholds of an elastic group.  docs/design/scheduling.md states the rules that use them. */
 
 #include <stddef.h>
 

@@ -5,7 +5,7 @@
 /*
  * DESIGN: a few directions dominate the delta of a weight matrix, and they are much the same on all
  * members, so a plain mean keeps those and little else.  Each member therefore evens out the
- * singular values of its own delta before sending it (docs/design/merge-rule.md).  Only the
+ * singular values of its own delta before sending it (docs/design/strategies.md).  Only the
  * encoded result is shared, so members may round differently, and may use strips of different
  * heights.  Each uses the highest that its own CPU can afford within a small part of a round.
  *
