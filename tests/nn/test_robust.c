@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* The inputs of the robust encoding, against values from docs/reference/preprocessing.md. */
+/* The inputs of the robust encoding, against values from docs/reference/input-formats.md. */
 #include "disk.h"
 #include "nn/data.h"
 #include "nn/src/base/sort.h"

@@ -185,7 +185,7 @@ class Results(EvalCase):
         shutil.copytree("out/adapter", "out/best", dirs_exist_ok=True)
         shutil.copytree("out", "rank16")
         changes = {"tuned": "out", "test.jsonl": "data.jsonl", "localhost:11434": self.serve("out")[1]}
-        for words in manual.commands("finetune-eval", changes=changes):
+        for words in manual.commands("finetune-result#measure-it", changes=changes):
             self.assertIn("exact match", self.eval(" ".join(words[2:])))
 
     def test_an_adapter_keeps_its_4_bits_and_its_merged_model_shares_the_base(self):

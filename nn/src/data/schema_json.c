@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* The saved form of a schema, which docs/reference/preprocessing.md describes. */
+/* The saved form of a schema, which docs/reference/input-formats.md describes. */
 #include "../io/file.h"
 #include "../io/safetensors.h"
 #include "../text/date.h"

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""The saved preprocessing as ONNX operators. docs/reference/preprocessing.md describes its keys."""
+"""The saved preprocessing as ONNX operators. docs/reference/input-formats.md describes its keys."""
 import numpy as np
 from numpy.typing import ArrayLike
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""The verb that finds the current files of a folder or a pattern. The rules are in docs/reference/record-folders.md."""
+"""The verb that finds the current files of a folder or a pattern. The rules are in docs/reference/input-formats.md."""
 
 import os
 import struct

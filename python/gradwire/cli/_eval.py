@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""`gradwire eval`: its arguments. See docs/guide/finetune-eval.md."""
+"""`gradwire eval`: its arguments. See docs/guide/finetune-result.md."""
 
 import argparse
 import json

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Measures each model in turn, with one of them in memory at a time. See docs/guide/finetune-eval.md."""
+"""Measures each model in turn, with one of them in memory at a time. See docs/guide/finetune-result.md."""
 
 import contextlib
 import gc
