@@ -18,7 +18,7 @@ LAYERS = (
     ("gradwire._hosting.files",),
     ("gradwire._hosting",),
     ("gradwire._hosting.host", "gradwire._hosting.joiner"),
-    ("gradwire._hosting._operations", "gradwire._hosting.launcher"),
+    ("gradwire._hosting._enrolment", "gradwire._hosting._operations", "gradwire._hosting.launcher"),
     ("gradwire.torch._internals",),
     ("gradwire.torch._common",),
     ("gradwire.torch",),
@@ -50,6 +50,7 @@ _EXPORTS = {
 # The modules that exist to expose higher parts, and those parts.
 _ENTRY_POINTS = {
     "gradwire.torch.__init__": set(_EXPORTS.values()),
+    "gradwire._group_joining": {"gradwire._hosting._enrolment"},
     "gradwire._entry_points": {"gradwire.torch", "gradwire.torch._internals"},
 }
 

@@ -182,8 +182,8 @@ class Communicator:
     def __init__(self, rank: int, size: int, *, rendezvous: str | None = None, route_to: str | None = None,
                  bind: str | None = None, timeout: float | None = None, impair: str | None = None,
                  key_file: KeyFile = None, interfaces: str | None = None, flags: int = 0,
-                 io_threads: int | None = None) -> None:
-        dead_ms = os.environ.get("GRADWIRE_DEAD_MS") or "0"
+                 io_threads: int | None = None, default_dead_ms: int = 0) -> None:
+        dead_ms = os.environ.get("GRADWIRE_DEAD_MS") or str(default_dead_ms)
         if not dead_ms.isdecimal():
             raise InputError(f"GRADWIRE_DEAD_MS is {dead_ms!r}; expected a whole number of milliseconds")
         options = Options(ctypes.sizeof(Options), _int32("rank", rank), _int32("world_size", size), _text(rendezvous),

@@ -6,9 +6,11 @@ from typing import Any, Self
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
+from . import _group_average
 from ._addresses import Address, address_text, optional_address_text
 from ._binding import ANY_SOURCE
-from ._communicator import Block, Communicator, Request, Side
+from ._communicator import Block, Request, Side
+from ._group_joining import Options, join_at, join_launched
 from ._keys import KeyFile
 from .errors import InputError
 
@@ -24,6 +26,8 @@ def _input(values: ArrayLike) -> Block:
 
 
 def _output(array: NDArray[Any]) -> Block:
+    if np.isscalar(array):
+        raise InputError("the result is written in place, but a number cannot change; use average, or an array")
     if not isinstance(array, np.ndarray) or not array.flags.carray:
         raise InputError("the result is written in place; expected a writable, aligned, C-contiguous NumPy array")
     return _block(array)
@@ -32,30 +36,33 @@ def _output(array: NDArray[Any]) -> Block:
 class Group:
     """One rank of a group of processes. All ranks must make the same collective calls in the same order.
 
-    Every operation returns a Request, which is already done unless `wait` is false.
+    Every operation but `average` returns a Request, which is already done unless `wait` is false.
     """
 
-    def __init__(self, rank: int, world_size: int, rendezvous: Address | None = None, *, bind: Address | None = None,
-                 timeout: float | None = None, impair: str | None = None, key_file: KeyFile = None,
-                 io_threads: int | None = None) -> None:
-        """Joins at `rendezvous`, the "host:port" or (host, port) where rank 0 listens. Without one, call `connect`.
+    def __init__(self, rank: int | None = None, world_size: int | None = None, rendezvous: Address | None = None, *,
+                 bind: Address | None = None, timeout: float | None = None, impair: str | None = None,
+                 key_file: KeyFile = None, io_threads: int | None = None) -> None:
+        """Without a rank, joins the other processes of `gradwire run`, torchrun, mpirun or srun, or else is alone.
+
+        With `rank` and `world_size`, joins at `rendezvous`, the "host:port" or (host, port) where rank 0 listens.
+        Without that, call `connect`.
 
         `timeout` limits the seconds that an operation may go without progress; the default is 30 minutes.
-        The group is encrypted with a key from the user's home directory. Machines that do not share that need the same
-        `key_file`, or else GRADWIRE_KEY_FILE.
+        The group is encrypted with the key of the run, or one from the user's home directory. Other machines that do
+        not share that need the same `key_file`, or else GRADWIRE_KEY_FILE.
         `io_threads`, or else GRADWIRE_IO_THREADS, is the number of threads that share large collectives.
         """
-        rendezvous, bind = optional_address_text(rendezvous), optional_address_text(bind)
-        self._communicator = Communicator(rank, world_size, rendezvous=rendezvous, bind=bind, timeout=timeout,
-                                          impair=impair, key_file=key_file, io_threads=io_threads)
-        self.rank, self.world_size, self.address = rank, world_size, self._communicator.address
-        self._equal_shares = [1] * world_size
-        if rendezvous:
-            try:
-                self._communicator.connect(None)
-            except BaseException:
-                self.close()
-                raise
+        options = Options(optional_address_text(bind), timeout, impair, key_file, io_threads)
+        if rank is not None and world_size is not None:
+            self._communicator = join_at(rank, world_size, optional_address_text(rendezvous), options)
+        elif rank is None and world_size is None and rendezvous is None:
+            self._communicator = join_launched(options)
+        else:
+            raise InputError(f"rank is {rank} and world_size is {world_size}; expected both, or neither and no "
+                             "rendezvous")
+        self.rank, self.world_size = self._communicator.rank, self._communicator.size
+        self.address = self._communicator.address
+        self._equal_shares = [1] * self.world_size
 
     def connect(self, addresses: Sequence[Address]) -> None:
         """Connects to the other ranks, given every rank's `address`."""
@@ -77,6 +84,19 @@ class Group:
         block = _output(array)
         return self._run("all_reduce", block, block, wait, reduction=op, codec=codec, compress_totals=compress_totals,
                          residual=None if residual is None else _output(residual))
+
+    def average(self, model: Any, weight: float = 1) -> Any:
+        """Returns the weighted mean of all ranks' models, in the same form and with the same bits on every rank.
+
+        A model is a number, an array or a tensor, or lists, tuples and dictionaries of those, such as a state_dict.
+        It is not changed. `weight` is this rank's, such as its number of samples; with 0, its values are ignored.
+
+        Floating-point entries keep their type, and tensors their device. Integer tensors in a list or dictionary are
+        rounded and keep their type, and other integers give floating-point numbers.
+
+        Raises InputError on all ranks if their keys or shapes differ. The group then still works.
+        """
+        return _group_average.average(self._communicator, model, weight)
 
     def reduce(self, array: NDArray[Any], root: int = 0, op: str = "sum", *, wait: bool = True) -> Request:
         """Reduces into the root's array."""

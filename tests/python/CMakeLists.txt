@@ -17,6 +17,10 @@ gradwire_script_test(NAME python_sweeps_endings LABELS python e2e TIMEOUT 180
   COMMAND ${with_package} python3 tests/python/test_sweeps.py Endings)
 gradwire_script_test(NAME python_mounted_keys LABELS python e2e netns TIMEOUT 180
   COMMAND ${with_package} python3 tests/python/test_mounted_keys.py)
+gradwire_script_test(NAME python_group_ranks LABELS python e2e TIMEOUT 180
+  COMMAND ${with_package} python3 tests/python/test_group_ranks.py RunTest LauncherTest)
+gradwire_script_test(NAME python_group_rank_faults LABELS python e2e long TIMEOUT 400
+  COMMAND ${with_package} python3 tests/python/test_group_ranks.py FaultTest)
 gradwire_script_test(NAME python_clean LABELS python e2e TIMEOUT 180
   COMMAND ${with_package} python3 tests/python/test_clean.py)
 gradwire_script_test(NAME python_zone_variable LABELS python e2e TIMEOUT 180

@@ -105,6 +105,57 @@ class GroupTest(unittest.TestCase):
                 self.assertRaisesRegex(gradwire.InputError, text, call)
         self.on_all(gradwire.Group.barrier)
 
+    def test_average_of_whole_models(self):
+        rng, weights = np.random.default_rng(1), [1, 2, 4]
+
+        def check(wide_count):
+            copies = [{"layers": [rng.normal(size=(30, 4)).astype("f4").T, rng.normal(size=4).astype("f2")],
+                       "wide": rng.normal(size=wide_count), "counts": rng.integers(2**40, size=3), "loss": rng.normal()}
+                      for _ in weights]
+            copies[1] = dict(reversed(copies[1].items()))
+            means = self.on_all(lambda group: group.average(copies[group.rank], weights[group.rank]))
+            for pick, dtype, tolerance in ((lambda model: model["layers"][0], "f4", 1e-6),
+                                           (lambda model: model["layers"][1], "f2", 2e-3),
+                                           (lambda model: model["wide"], "f8", 1e-14),
+                                           (lambda model: model["counts"], "f8", 1e-3),
+                                           (lambda model: np.array(model["loss"]), "f8", 1e-14)):
+                expected = np.average([pick(copy).astype("f8") for copy in copies], 0, weights)
+                assert_allclose(pick(means[0]), expected, rtol=0, atol=tolerance)
+                self.assertEqual(pick(means[0]).dtype, dtype)
+                self.assertEqual(len({pick(mean).tobytes() for mean in means}), 1)
+        check(5)  # These float64 values fit the header.
+        check(100)
+
+    def test_average_sends_a_model_in_one_operation_and_numbers_in_its_header(self):
+        def operations(model):
+            with mock.patch.object(first := self.groups[0]._communicator, "start", wraps=first.start) as start:
+                self.on_all(lambda group: group.average(model))
+            return [call.args[0] for call in start.call_args_list]
+        self.assertEqual(operations([np.ones(9, "f4")] * 20 + [np.array(3)]), ["all_gather", "all_reduce"])
+        self.assertEqual(operations({"loss": 0.5}), ["all_gather"])
+
+    def test_average_of_numbers_ignores_a_rank_without_weight(self):
+        losses = [np.float32(1), 4, float("nan")]
+        self.assertEqual(self.on_all(lambda group: group.average(losses[group.rank], 2 - group.rank)), [2, 2, 2])
+        means = self.on_all(lambda group: group.average(np.full(99, losses[group.rank], "f4"), 2 - group.rank))
+        assert_allclose(means, 2, rtol=1e-6)
+
+    def test_average_refuses_on_all_ranks_and_leaves_the_group_usable(self):
+        usual = {"w": np.ones(3, "f4"), "b": np.ones(10, "f4")}
+
+        def check(odd, text, weight=1):
+            self.on_all(lambda group: self.assertRaisesRegex(gradwire.InputError, text, group.average,
+                                                             odd if group.rank == 2 else usual, weight))
+        check({**usual, "b": np.ones((10, 1), "f4")}, r"'b'.* \(10, 1\) in rank 2.* \(10,\)")
+        check({**usual, "b": np.ones(9999, "f4")}, r"'b'.* \(9999,\) in rank 2")
+        check({"w": usual["w"], "c": usual["b"]}, "'b'.* missing in rank 2")
+        check({**usual, "b": np.ones(10)}, "'b'.* float64 in rank 2")
+        check(usual, "expected a positive sum", weight=0)
+        self.assertRaisesRegex(gradwire.InputError, "weight is -1", self.groups[0].average, usual, -1)
+        self.assertRaisesRegex(gradwire.InputError, r"entry \['name'\]", self.groups[0].average, {"name": "text"})
+        self.assertRaisesRegex(gradwire.InputError, "expected both", gradwire.Group, 0)
+        self.on_all(gradwire.Group.barrier)
+
     def test_mismatch(self):
         self.on_all(lambda group: self.assertRaises(gradwire.MismatchError, group.all_reduce, np.zeros(1 + group.rank)))
 

@@ -79,8 +79,8 @@ def _warn_of_setup(project: Project, files: dict[str, Path], variables: Variable
     code = [path for path in files.values() if path.suffix == ".py" or path == project.script]
     if project.script and not any(b"gradwire" in path.read_bytes() for path in code):
         log(
-            "warning: no shipped file imports gradwire. Without Elastic or make_elastic, every machine only repeats "
-            "the same work"
+            "warning: no shipped file imports gradwire. Without Elastic, make_elastic or Group, every machine only "
+            "repeats the same work"
         )
     changed = {name for name, _ in Variables.of_job(earlier).passed.items() ^ variables.passed.items()}
     if earlier and changed:

@@ -19,7 +19,7 @@ class ScriptKind(JobKind):
     ships_code = True
     has_single_result = False
     packages = ("torch", "torchvision", "transformers", "peft", "trl", "accelerate", "datasets", "bitsandbytes")
-    unjoined_warning = "Without Elastic or make_elastic, every machine only repeats the same work"
+    unjoined_warning = "Without Elastic, make_elastic or Group, every machine only repeats the same work"
 
     def launch_on_host(self, job: Job, directory: Path) -> Launch:
         if not job.folder:

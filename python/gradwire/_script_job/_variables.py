@@ -15,8 +15,8 @@ from ..errors import InputError
 
 _COUNT_MAX = 1000
 _NAME = r"[A-Za-z_][A-Za-z0-9_]{0,127}"
-_RESERVED = re.compile(r"GRADWIRE_(JOIN|KEY_FILE|IS_HOST|LOCAL_MEMBER|FINISHED_FILE|TICKET)|CUDA_VISIBLE_DEVICES"
-                       r"|(LOCAL_)?(RANK|WORLD_SIZE)|MASTER_(ADDR|PORT)|RDT_SHARED_LIMIT")
+_RESERVED = re.compile(r"GRADWIRE_(JOIN|KEY_FILE|IS_HOST|INSTANCE|LOCAL_MEMBER|FINISHED_FILE|TICKET)"
+                       r"|CUDA_VISIBLE_DEVICES|(LOCAL_)?(RANK|WORLD_SIZE)|MASTER_(ADDR|PORT)|RDT_SHARED_LIMIT")
 _OF_MACHINE = ("HOME", "PATH", "PWD", "USER", "HOSTNAME", "SHELL", "TERM", "TMPDIR")  # these are expected to differ
 _LOOKUP = r"\b(?:getenv\(|environ(?:\[|\.(?:get|pop|setdefault)\())\s*+"
 _READS = (re.compile(rf"""{_LOOKUP}["']({_NAME})["'](?!\] *=[^=])"""),

@@ -9,7 +9,7 @@ from .host import add_host_arguments, host_options
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("script", metavar="SCRIPT", help="a Python script that uses Elastic or make_elastic")
+    parser.add_argument("script", metavar="SCRIPT", help="a Python script that uses Elastic, make_elastic or Group")
     parser.add_argument(
         "arguments",
         nargs=argparse.REMAINDER,

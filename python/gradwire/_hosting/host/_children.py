@@ -85,6 +85,7 @@ class Children:
             "GRADWIRE_JOIN": str(self._listener.local_address()),
             "GRADWIRE_KEY_FILE": str(self._listener.key_file),
             "GRADWIRE_IS_HOST": "1",
+            "GRADWIRE_INSTANCE": "",
         }
         self._members.start(launch, setup.machine, self._usable.indices, variables, setup.job.takeover)
 

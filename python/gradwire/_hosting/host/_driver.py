@@ -12,7 +12,8 @@ from ..._terminal import log
 from .._events import DismissLateMembers, Interrupted, Log, StopMembers, Tick
 from .._kind import JobKind
 from .._phase import HOST, Progress
-from ..local._processes import POLL_S
+from ..local._members import MemberStatus
+from ..local._processes import POLL_S, ending_text
 from ..local._session import SESSION
 from ..net._messages import Outcome
 from ._children import Children
@@ -82,9 +83,16 @@ class Driver:
     def _observe(self) -> None:
         with contextlib.suppress(queue.Empty):
             self._events.append(self._roster.events.get(timeout=POLL_S))
+        own_events = list(self._children.observe())
+        for event in own_events:
+            if isinstance(event, MemberStatus) and (event.failure or not event.is_running):
+                code = event.failure or event.code
+                self._roster.ranks.note_end(HOST, ending_text(code) if code else "")
+        # The failure of a rank must be known before the end of the members that it has caused.
+        with contextlib.suppress(queue.Empty):
             while True:
                 self._events.append(self._roster.events.get_nowait())
-        self._events += [*self._children.observe(), Tick()]
+        self._events += [*own_events, Tick()]
 
     def _perform(self, action: Action) -> None:
         match action:

@@ -36,6 +36,16 @@ class MemberJoined:
 
 
 @dataclass(frozen=True)
+class RanksRequested:
+    """The script uses a group of fixed ranks, which needs all of them."""
+
+
+@dataclass(frozen=True)
+class RankFailed:
+    text: str
+
+
+@dataclass(frozen=True)
 class StepSeen:
     pass
 
@@ -59,6 +69,8 @@ Event = (
     | Left
     | Delivered
     | MemberJoined
+    | RanksRequested
+    | RankFailed
     | StepSeen
     | CoordinatorExited
     | Stored

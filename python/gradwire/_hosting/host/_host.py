@@ -279,6 +279,7 @@ class Host:
             coordinator_arguments=self._coordinator_arguments(job),
         )
         children = self._children = Children(setup, self._stored, self._listener, self._processes, self.service)
+        self._roster.ranks.expect(options.nodes, len(setup.machine.devices))
         rules = Rules(
             has_single_result=kind.has_single_result,
             has_members=children.has_members,

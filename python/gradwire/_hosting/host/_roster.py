@@ -18,6 +18,7 @@ from ..._terminal import counted, log, plain, size_text
 from ...errors import Error, InputError
 from .._events import Activity, Report
 from .._kind import Files, JobKind, Offer
+from .._phase import HOST
 from .._usable import Usable
 from ..files._fetch import Fetch
 from ..files._manifest import Manifest, parse_manifest, total_size
@@ -40,6 +41,7 @@ from ._announcer import Announcer
 from ._attendance import Attendance
 from ._events import Delivered, Event, Left, Reported
 from ._names import MachineNames
+from ._ranks import Ranks
 
 MACHINES_MAX = 64
 _RESULT_MAX = 256 << 30
@@ -106,6 +108,7 @@ class Roster:
         self._names = names
         self.events: queue.SimpleQueue[Event] = queue.SimpleQueue()
         self.service = welcome.kind.open_service(directory / "job", posix_path(directory / "offered"))
+        self.ranks = Ranks(self.events.put, self._member_counts)
         self.announcer = Announcer(directory)
         self.attendance: Attendance | None = None  # A pool has one.
 
@@ -118,6 +121,12 @@ class Roster:
     def joiners(self) -> list[Joiner]:
         with self._lock:
             return list(self._joiners.values())
+
+    def _member_counts(self) -> dict[str, int]:
+        return {joiner.machine.name: len(joiner.machine.devices) for joiner in self.joiners()}
+
+    def _joiner_of(self, instance: str) -> Joiner | None:
+        return next((joiner for joiner in self.joiners() if joiner.instance == instance), None)
 
     def send(self, machine: str, name: str, /, **fields: Any) -> None:
         """Does nothing if the machine has left."""
@@ -133,7 +142,8 @@ class Roster:
             self.send(machine, "collect")
 
     def handle(self, link: Link) -> None:
-        first = link.receive("hello", "fetch", "deliver", "inspect", *self.service.requests)
+        of_scripts = ["enrol"] if self._welcome.kind.ships_code else []
+        first = link.receive("hello", "fetch", "deliver", "inspect", *of_scripts, *self.service.requests)
         match first["type"]:
             case "hello":
                 self._greet(link, first)
@@ -141,12 +151,22 @@ class Roster:
                 link.serve(posix_path(self._directory / "offered"))
             case "deliver":
                 self._take_result(link, first["instance"])
+            case "enrol":
+                self._enrol(link, first)
             case "inspect":
                 link.send("description", run=self._welcome.run, **self._description())
                 # A peer that does not stay closes the connection once it has read that.
                 self._note_present(parse_identity(link.receive("staying")), link, is_connected=False)
             case _:
                 self.service.answer(link, first, self.offer)
+
+    def _enrol(self, link: Link, request: Message) -> None:
+        if not request["instance"]:
+            self.ranks.serve(link, HOST, request)
+            return
+        while not (joiner := self._joiner_of(request["instance"])):  # Its machine is connecting again.
+            link.poll(POLL_S)
+        self.ranks.serve(link, joiner.machine.name, request)
 
     def _note_present(self, identity: Identity | None, link: Link, *, is_connected: bool) -> None:
         if self.attendance and identity:
@@ -265,19 +285,28 @@ class Roster:
         match message["type"]:
             case "declined" if joiner.can_help:
                 _log_quoting(f"{name} cannot take part. It says:", message["reason"].splitlines())
+                self.ranks.note_declined(name)
             case "failed":
                 ending = ". The last output there:" if message["output"] else ", and printed nothing"
                 _log_quoting(f"a member on {name} {ending_text(message['code'])}{ending}", message["output"])
+                self.ranks.note_end(name, ending_text(message["code"]))
             case "staying":
                 joiner.identity = parse_identity(message)
             case "report":
                 self._on_report(joiner, message)
+
+    def _note_activity(self, joiner: Joiner) -> None:
+        if joiner.activity is Activity.WORKING:
+            self.ranks.note_start(joiner.machine.name)
+        else:
+            self.ranks.note_end(joiner.machine.name, "" if joiner.activity is Activity.HOLDING else "was stopped")
 
     def _on_report(self, joiner: Joiner, message: Message) -> None:
         held = parse_manifest(message["files"], allows_code=self._welcome.kind.ships_code)
         if total_size(held) > _RESULT_MAX:
             raise InputError(f"the result has {size_text(total_size(held))}; the maximum is {size_text(_RESULT_MAX)}")
         joiner.activity, joiner.held = parse_choice(Activity, message["activity"]), held
+        self._note_activity(joiner)
         report = Report(joiner.activity, message["has_finished"], message["is_main"], has_files=bool(held))
         self._post(joiner, Reported(joiner.machine.name, report))
         with contextlib.suppress(Disconnected):  # A joiner that leaves may have sent further messages.
@@ -285,7 +314,7 @@ class Roster:
 
     def _take_result(self, link: Link, instance: str) -> None:
         """The joiner has made this connection, since it may be behind NAT."""
-        joiner = next((joiner for joiner in self.joiners() if joiner.instance == instance), None)
+        joiner = self._joiner_of(instance)
         if not joiner or not joiner.may_deliver:
             return
         joiner.delivery_deadline = math.inf

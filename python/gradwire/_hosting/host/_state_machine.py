@@ -30,6 +30,8 @@ from ._events import (
     Left,
     MemberJoined,
     OfferJob,
+    RankFailed,
+    RanksRequested,
     Reported,
     StartTraining,
     StepSeen,
@@ -41,6 +43,7 @@ RESULT_S = 60  # A machine that may have files has this long to connect again.
 SAVE_S = 24 * 3600  # The main member of a joiner has at least this long to save.
 _GRACE_FACTOR = 60  # Other scripts may run for this many times --grace, once the host has the result.
 _JOIN_S = 300  # If no member has joined the group by then, the user is warned.
+_RANKS_EXIT_S = 3  # After a rank has failed, the others have this long to raise their own errors.
 _QUIET_S = 20  # A shorter wait for a member is not worth a line.
 
 
@@ -85,6 +88,8 @@ class HostMachine:
         self._has_started = False  # This command has started a coordinator.
         self._has_had_member = self._has_offered = False
         self._has_warned_unjoined = False
+        self._has_ranks = False
+        self._rank_failure_time: float | None = None
         self._has_dismissed_late = False
         self._has_seen_result = False
         self._outcome: Outcome | None = None
@@ -130,6 +135,12 @@ class HostMachine:
                 yield from self._collection.on_stored(event, self._now)
             case MemberJoined():
                 self._has_had_member = True
+            case RanksRequested():
+                self._has_had_member = self._has_ranks = True
+            case RankFailed(text) if self.stage is not Stage.STOPPING:
+                yield Log(f"{text}; the run needs all its ranks")
+                if self._rank_failure_time is None:
+                    self._rank_failure_time = self._now
             case StepSeen() if self._progress.phase is Phase.STARTING:
                 self._collection.update(phase=Phase.TRAINING)
             case CoordinatorExited():
@@ -217,7 +228,10 @@ class HostMachine:
         members, coordinator = self._members, self._coordinator
         working = self._collection.machines(Activity.WORKING)
         have_all_ended = self._rules.has_members and not (members.is_running or working or self._collection.is_busy)
-        if self._has_group_finished():
+        if self._rank_failure_time is not None:
+            if have_all_ended or self._now >= self._rank_failure_time + _RANKS_EXIT_S:
+                yield from self._stop(Exit(_shell_code(members.failure)))
+        elif self._has_group_finished():
             self._collection.update(owing=self._progress.owing | working)
             self._enter(Stage.ENDING)
         elif members.failure:
@@ -243,7 +257,7 @@ class HostMachine:
 
     def _training_wait(self, working: set[str]) -> str:
         lacking = self._rules.nodes - 1 - len(working)
-        if lacking > 0 and self._progress.phase is Phase.STARTING:
+        if lacking > 0 and self._progress.phase is Phase.STARTING and not self._has_ranks:
             return f"waiting for {counted(lacking, 'more machine')} to start training"
         if self._members.is_running:
             return ""
@@ -258,6 +272,9 @@ class HostMachine:
     # ---------- ending ----------
 
     def _while_ending(self) -> Iterator[Action]:
+        if self._rank_failure_time is not None:  # Its machine was cut off when the others ended.
+            yield from self._stop(Exit(1))
+            return
         collection = self._collection
         self._accept_script_without_main()
         collection.update(phase=Phase.SAVING if self._members.is_running else Phase.COLLECTING)

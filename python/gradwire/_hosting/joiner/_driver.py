@@ -249,6 +249,7 @@ class Driver:
         log(usable.starting_text())
         variables = self._connection.route.member_environment()
         variables |= {"GRADWIRE_KEY_FILE": str(self._slot.key_file), "GRADWIRE_IS_HOST": "0"}
+        variables["GRADWIRE_INSTANCE"] = self._slot.instance
         self._output_start = SESSION.position()
         self._members.start(launch, machine, usable.indices, variables, self._workspace.take_over)
         self._workspace.release_processes()

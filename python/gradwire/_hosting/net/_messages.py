@@ -43,6 +43,11 @@ _FIELDS: dict[str, dict[str, Any]] = {
     "locate": {"convert": [str]},
     "located": {"repository": str, "commit": str, "converts": bool, "packed": dict},
     "deliver": {"instance": str},
+    "enrol": {"instance": str, "member": int, "network": str},
+    "place": {"rank": int, "size": int, "is_local": bool},
+    "spare": {"nodes": int},
+    "contact": {"addresses": str},
+    "contacts": {"addresses": [str]},
 }
 
 

@@ -1,0 +1,143 @@
+# SPDX-License-Identifier: MIT
+"""gradwire.Group() without arguments: under `gradwire run`, under launchers and alone."""
+
+import os
+import shutil
+import socket
+import subprocess
+import sys
+import unittest
+
+from join_case import LIMIT_S, LOOPBACK, JoinCase
+
+# Its argument names the rank that fails, and how. With "before", the machine that has BROKEN set does.
+SCRIPT = """
+import os, signal, sys
+import gradwire
+
+victim, fault = sys.argv[1].split(":")
+if fault == "before" and os.environ.get("BROKEN"):
+    sys.exit(int(victim))
+with gradwire.Group() as group:
+    is_victim = group.rank == int(victim)
+    group.barrier()
+    if is_victim and fault == "kill":
+        os.kill(os.getpid(), signal.SIGKILL)
+    if is_victim and fault == "raise":
+        raise ValueError("a planted fault")
+    if is_victim and fault == "exit":
+        sys.exit(0)
+    mean = group.average(group.rank)
+if is_victim and fault == "after":
+    sys.exit(7)
+if fault == "none":
+    with gradwire.Group() as second:
+        assert (second.rank, second.average(second.rank)) == (group.rank, mean)
+assert "torch" not in sys.modules
+print(f"rank {group.rank} of {group.world_size} at {group.address.partition(':')[0]} has {mean}\\n", end="")
+"""
+
+
+class RanksCase(JoinCase):
+    def setUp(self):
+        super().setUp()
+        self.write({"train.py": SCRIPT})
+
+
+class RunCase(RanksCase):
+    def run_on(self, machines, fault, *options, join=(), environment=()):
+        """Returns the commands, that of the host first."""
+        host = self.start("host", "run", *LOOPBACK, "--nodes", len(machines) + 1, *options, "train.py", fault)
+        words = ("join", "--yes", *join, host.ticket())
+        return [host, *(self.start(name, *words, environment=environment) for name in machines)]
+
+    def expect_failure(self, command, pattern):
+        self.assertNotEqual(command.process.wait(LIMIT_S), 0, command.log())
+        self.assertRegex(command.log(), pattern)
+
+
+class RunTest(RunCase):
+    def test_each_machine_gets_a_rank(self):
+        host, *joiners = self.run_on("ab", "0:none")
+        host.expect(0, "rank 0 of 3 at 127.0.0.1 has 1.0", "the run has finished")
+        self.assertNotIn("warning", host.log())
+        for joiner in joiners:
+            joiner.expect(0)
+        self.assertEqual({joiner.wait_for(r"rank (\d) of 3 .* has 1.0")[1] for joiner in joiners}, {"1", "2"})
+
+
+class FaultTest(RunCase):
+    def test_one_machine_needs_no_other(self):
+        self.run_on("", "0:none")[0].expect(0, "rank 0 of 1 at 127.0.0.1 has 0.0")
+
+    def test_the_others_name_a_rank_that_dies(self):
+        for victim, fault in ((0, "kill"), (0, "raise"), (0, "exit"), (1, "kill"), (1, "raise"), (1, "exit")):
+            with self.subTest(victim=victim, fault=fault):
+                commands = self.run_on("a", f"{victim}:{fault}")
+                self.expect_failure(commands[1 - victim], rf"PeerError: .*rank {victim}\b")
+                self.expect_failure(commands[0], "the run needs all its ranks")
+
+    def test_a_failure_after_the_last_collective_fails_the_run(self):
+        host, _ = self.run_on("a", "1:after")
+        self.expect_failure(host, r"rank 1 on \S+ failed with exit code 7")
+
+    def test_a_script_that_ends_before_its_group_fails_the_run(self):
+        for code, ending in ((0, "has ended"), (7, "failed with exit code 7")):
+            with self.subTest(code):
+                host, _ = self.run_on("a", f"{code}:before", environment={"BROKEN": "1"})
+                self.expect_failure(host, rf"PeerError: the script on \S+ {ending} before it joined the group")
+
+    def test_a_pool_outlasts_a_failure_and_leaves_out_a_further_machine(self):
+        host, first = self.run_on("a", "1:kill", "--pool", "lab", join=["--stay"])
+        self.expect_failure(host, r"rank 1 on \S+ was killed by signal 9")
+        # Rank 0 stays until the further machine has been turned away.
+        waiting = "import time\nwhile group.rank == 0 and not os.path.exists('.go'):\n    time.sleep(0.05)\n"
+        self.write({"train.py": SCRIPT + waiting})
+        host = self.start("host", "run", "--pool", "lab", "--nodes", 2, "train.py", "0:none")
+        host.wait_for("rank 0 of 2|the script's group has 2 ranks")
+        self.start("b", "join", "--yes", host.ticket()).expect(0, "not needed: the host has --nodes 2")
+        self.write({".go": ""})
+        host.expect(0, "rank 0 of 2 at 127.0.0.1 has 0.5", "gets no rank")
+        first.wait_for("rank 1 of 2")
+
+
+class LauncherTest(RanksCase):
+    def launch(self, *launcher, fault="0:none", **variables):
+        return subprocess.Popen(
+            [*launcher, sys.executable, "train.py", fault],
+            cwd=self.root / "host",
+            env={**os.environ, "XDG_STATE_HOME": str(self.root / "state"), **variables},
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+        )
+
+    def ranks_with(self, rank_name, fault, **variables):
+        with socket.socket(type=socket.SOCK_DGRAM) as probe:
+            probe.bind(("127.0.0.1", 0))
+            variables["MASTER_PORT"] = str(probe.getsockname()[1])
+        ranks = [self.launch(fault=fault, **variables, **{rank_name: str(rank)}) for rank in range(2)]
+        return [rank.communicate(timeout=LIMIT_S)[0] for rank in ranks]
+
+    def test_without_a_launcher_it_is_alone(self):
+        self.assertEqual(self.launch().communicate(timeout=LIMIT_S)[0], "rank 0 of 1 at 127.0.0.1 has 0.0\n")
+
+    def test_the_variables_of_srun(self):
+        printed = self.ranks_with("SLURM_PROCID", "0:none", SLURM_STEP_NUM_TASKS="2", SLURM_STEP_NUM_NODES="1")
+        self.assertEqual(printed, [f"rank {rank} of 2 at 127.0.0.1 has 0.5\n" for rank in range(2)])
+
+    def test_the_variables_of_torchrun_and_a_rank_that_is_killed(self):
+        printed = self.ranks_with("RANK", "1:kill", WORLD_SIZE="2", MASTER_ADDR="localhost")
+        self.assertRegex(printed[0], r"PeerError: .*rank 1\b")
+
+    @unittest.skipUnless(shutil.which("mpirun"), "needs Open MPI")
+    def test_mpirun(self):
+        mpirun = self.launch("mpirun", "--allow-run-as-root", "--oversubscribe", "-n", "2")
+        printed = mpirun.communicate(timeout=LIMIT_S)[0]
+        for rank in range(2):
+            self.assertIn(f"rank {rank} of 2 at 127.0.0.1 has 0.5", printed)
+
+
+if __name__ == "__main__":
+    unittest.main()
