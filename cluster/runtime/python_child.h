@@ -3,7 +3,7 @@
 #define CLUSTER_RUNTIME_PYTHON_CHILD_H
 
 /* Runs gradwire._records, which reads the formats that need Python's libraries.  The package names
- * its interpreter in the environment.  docs/design/record-stream.md lists the verbs. */
+ * its interpreter in the environment.  gradwire/_records/__init__.py lists the verbs. */
 
 #include <stdbool.h>
 #include <stddef.h>

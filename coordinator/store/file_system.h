@@ -2,7 +2,17 @@
 #ifndef COORDINATOR_STORE_FILE_SYSTEM_H
 #define COORDINATOR_STORE_FILE_SYSTEM_H
 
-/* Where network shares need different calls than local disks: docs/design/storage.md. */
+/*
+ * Where network shares need different calls than local disks.  Other code must allow for these:
+ *
+ * - NFS fetches a page before it writes a part of it, so write long runs.
+ * - A deleted file keeps a name until it is closed, on SMB its own.  So give temporary files
+ *   different names, and close them before removing them.
+ * - SMB refuses a rename over an open file, and Linux then deletes that file.  Nor does it rename a
+ *   directory that has an open file.
+ * - SMB's locks are mandatory, so a lock covers one byte far beyond the end of the file.
+ * - SMB has no sockets, symbolic links or modes, and does not open two hard links of one file.
+ */
 
 /* As renameat(2) within a directory, for a record that must be replaced atomically, and that others
  * read only briefly.  SMB refuses while they do, so it waits up to a second for them.  A file that

@@ -5,7 +5,7 @@
 /*
  * The format of the journal of `matmul` and `nearest`: a head, and then a record for each tile that
  * is on the disk.  The file holds these structs as they are, in little-endian words.  Each has a
- * checksum, so damage costs only the records that it touches.  See docs/design/storage.md.
+ * checksum, so damage costs only the records that it touches.  See docs/design/fault-tolerance.md.
  */
 
 #include <cluster/proto/tiling.h>

@@ -6,6 +6,10 @@
  * Keeps nodes that the planner would use out of the group while the others would have to wait for
  * them, and tells the user why.  A newcomer is a node outside the plan that needs the state, or
  * that has had an outage.  Holds last for one decision.
+ *
+ * A newcomer must save more time than its admission costs.  So it waits while fetching samples
+ * would use up much of its gain, while its link cannot keep up with the totals, or while the pause
+ * for it is too long.  After repeated outages, it must first stay long enough to repay one more.
  */
 
 #include <coordinator/train/group.h>

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""File operations that also work on an SMB share. docs/design/storage.md lists what is different there."""
+"""File operations that also work on an SMB share. coordinator/store/file_system.h lists what differs there."""
 
 import contextlib
 import ctypes

@@ -14,7 +14,7 @@ enum {
     COUNT = 10000,
     BUF_BYTES = 65536,
     AT_ONCE = 64,        /* handshakes */
-    RESIDENT_MAX = 4608, /* bytes of one connection; see docs/design/transport-costs.md */
+    RESIDENT_MAX = 4608, /* bytes of one connection; see docs/design/transport.md */
     TALKED_MAX = 16384,  /* ... and of one that has carried a message each way */
 };
 
@@ -241,7 +241,7 @@ START_TEST(t40__ten_thousand_idle_connections)
 END_TEST
 
 /* What a connection keeps of its first message in each direction: see
- * docs/design/transport-costs.md. */
+ * docs/design/transport.md. */
 START_TEST(t40__ten_thousand_connections_that_have_talked)
 {
     static struct idle t = {.now_ns = second};

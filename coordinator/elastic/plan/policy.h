@@ -2,7 +2,43 @@
 #ifndef COORDINATOR_ELASTIC_PLAN_POLICY_H
 #define COORDINATOR_ELASTIC_PLAN_POLICY_H
 
-/* The thresholds of an elastic group.  docs/design/scheduling.md states the rules that use them. */
+/*
+ * The thresholds of an elastic group, which `explain --set` can change by name.
+ * docs/design/scheduling.md explains the ideas.
+ *
+ * A change must gain `switch_gain`.  One that only moves shares must also gain `share_gain` over
+ * the square root of the steps that were measured.  A member replaces a working one, or returns
+ * from standby, if it gains `member_gain`, since that costs a transfer of the state.  The home
+ * member works if it costs at most `main_gain`.  Mode local enlarges the batch for `scale_gain`.
+ * The score counts `inexact_gain` for each step away from exact results.  Shares and periods are
+ * adjusted once they are off by `drift_tolerance`.
+ *
+ * All members of a trial stay if measuring them takes at most `trial_part` of the run.  Otherwise
+ * each is judged as if its link were `probe_error` faster than its probe.  A view counts as
+ * measured after `measured_exchanges`, and is reviewed every `review_s`.  A stall must not look
+ * like a slow link, so a gain by a change of mode must last for `lasting_s` and `lasting_steps`.
+ *
+ * Overlap and compression are considered if a link is below `fast_link_gbit` and needs over
+ * `short_transfer_ms` for a float32 gradient.  Beyond `long_transfer_ms` it is slow, and the trial
+ * is evidence enough.
+ *
+ * A run may use 6 bits for `six_bit_steps`, and with Adam 4 bits for `four_bit_samples`.  Mode
+ * auto takes rounds with up to `round_members_max` members, if the run has `rounds_min` of them.
+ * They last from `round_min_steps` to `round_max_steps`, and with batch norm a share has
+ * `norm_share_min` samples.  If the rounds of N members are H steps longer, they need
+ * 1 + log2(N) H / `doubling_round_steps` times the samples.  Mode local uses each member whose link
+ * carries a delta in `long_round_s`.  A newcomer's link should carry the updates at
+ * `catch_up_speed`.
+ *
+ * A late member holds up the others for `pause_s` or `pause_steps`, and in its first steps for
+ * `long_pause_s`.  It gets `late_factor` times a delay that is expected, `round_late_factor` times
+ * that in rounds, and `doubt_factor` times a mere guess.  A step that takes `stall_factor` times as
+ * long is a stall, and `stalls_min` of them count once they take `lost_time_part` of the time.
+ *
+ * A member on standby is measured again after `retry_s` or the time of `retry_snapshots`, and then
+ * at intervals that grow to `wait_max_s`.  The home member gets the state at most every
+ * `refresh_min_s`.
+ */
 
 #include <stddef.h>
 

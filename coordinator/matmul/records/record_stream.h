@@ -2,8 +2,8 @@
 #ifndef COORDINATOR_MATMUL_RECORDS_RECORD_STREAM_H
 #define COORDINATOR_MATMUL_RECORDS_RECORD_STREAM_H
 
-/* Parses what the Python readers send: docs/design/record-stream.md.  Their notes are printed, and
- * their error becomes the failure. */
+/* Parses what the Python readers send: gradwire/_records/__init__.py.  Their notes are printed,
+ * and their error becomes the failure. */
 
 #include <coordinator/matmul/records/record_copy.h>
 

@@ -3,7 +3,7 @@
 #define COORDINATOR_MATMUL_RECORDS_SHARD_LIST_H
 
 /* The files of one input: a single file, the shards in a folder, or those that a pattern matches.
- * The rules are in docs/reference/record-folders.md. */
+ * The rules are in docs/reference/input-formats.md. */
 
 #include <coordinator/matmul/records/input_request.h>
 #include <coordinator/matmul/records/shard.h>

@@ -12,6 +12,12 @@
  * At the end of a pass, a round may lack the members that have run out of samples.  Their weights
  * still belong in the mean, or the result would have the noise of the few that were last.  So those
  * shorten their deltas to the part of the group that they are.
+ *
+ * The choices come from tools/bench/train/merge_rules.py.  Few members get only a blend, because
+ * the rule also strengthens noise, which many members average out.  Long rounds use the mean, since
+ * the rule then harms LoRA and a CNN.  So can scaling the average up to the members' norm.
+ * Equalizing the total instead gains no more, and all members would have to round alike.  The
+ * rounding error is carried over after the rule, which would amplify it.
  */
 
 #include "buckets.h"

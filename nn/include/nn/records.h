@@ -43,7 +43,7 @@ enum nn_column_role { NN_ROLE_NONE = '-', NN_ROLE_VECTOR = 'v', NN_ROLE_ID = 'i'
 /* Decides for a table that has more than plain numbers, unless the options name both its vectors
  * and its ids.  Zero it, and set the first two. */
 struct nn_column_chooser {
-    /* The description is that of docs/design/record-stream.md.  `roles` is a string with an
+    /* The description is that of gradwire/_records/__init__.py.  `roles` is a string with an
      * nn_column_role for each column, to overwrite.  On entry, `error` has the refusal that a
      * caller without a chooser gets.  NN_EMISSING: the vectors are lists. */
     int (*choose)(void *arg, const char *description, size_t len, char *roles,

@@ -28,7 +28,7 @@ void nn_column_sample_close(struct column_sample *sample);
 
 bool nn_column_sample_is_distinct(const struct column_sample *sample, size_t column);
 
-/* Writes the description of docs/design/record-stream.md.  `roles` has a letter for each column. */
+/* Writes the description of gradwire/_records/__init__.py.  `roles` has a letter per column. */
 void nn_column_sample_describe(const struct column_sample *sample, const char *roles, FILE *out);
 
 #endif

@@ -3,7 +3,7 @@
 #define NN_ROBUST_H
 
 /*
- * The robust encoding of a table, whose formulas are in docs/reference/preprocessing.md.
+ * The robust encoding of a table, whose formulas are in docs/reference/input-formats.md.
  *
  * DESIGN: a network extrapolates without bound, and learns steps and bumps slowly.  So a number is
  * limited to the neighbourhood of its training range and has its tails compressed, and may also get

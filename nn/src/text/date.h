@@ -2,7 +2,7 @@
 #ifndef NN_DATE_H
 #define NN_DATE_H
 
-/* Reads dates and times of day in the spellings that docs/reference/table-formats.md lists.
+/* Reads dates and times of day in the spellings that docs/reference/input-formats.md lists.
  * The day and the time are those that are written, since the local time is what people's behaviour
  * follows. */
 
