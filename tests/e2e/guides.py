@@ -132,7 +132,8 @@ def python():
 
 def clusters_and_troubleshooting():
     with checkout() as place:
-        coordinator, ticket = start_coordinator(place, manual.command("clusters#start-the-programs-by-hand", "build/bin/gradwire-coordinator"))
+        train = manual.command("clusters#start-the-programs-by-hand", "build/bin/gradwire-coordinator")
+        coordinator, ticket = start_coordinator(place, train)
         join = manual.command("clusters#start-the-programs-by-hand", "build/bin/gradwire-node", ticket)
         run(place, manual.command("troubleshooting", changes=ticket))
         for process in [*(place.start(*join) for _ in range(3)), coordinator]:

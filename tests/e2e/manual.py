@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: MIT
-"""The commands of README.md, of each guide's opening, which is the text up to its second section, and of named sections.
+"""The commands of README.md, of each guide's opening, and of named sections.
+
+An opening is the text up to the guide's second section.
 
 tests/checks/readme.py fails if no test takes one of them.  It looks for calls of manual.command and manual.commands, so
 their `page` and `start` must be literals.
