@@ -299,7 +299,11 @@ START_TEST(group__matches_single_leaves_for_every_kind_of_step)
         "\"gelu\", {\"dense\": 400}, \"tanh\", {\"dense\": 410, \"bias\": false}, \"leaky_relu\","
         "{\"dropout\": 0.9}, {\"dense\": 400}]}",
         "{\"input\": [2, 20, 20], \"loss\": \"bce\", \"layers\": [\"flatten\", {\"dense\": 210},"
-        "\"silu\", {\"dense\": 9}, \"sigmoid\", \"relu\", {\"dense\": 2}, \"sigmoid\"]}"};
+        "\"silu\", {\"dense\": 9}, \"sigmoid\", \"relu\", {\"dense\": 2}, \"sigmoid\"]}",
+        "{\"input\": [400], \"loss\": \"cross_entropy\", \"layers\": [\"batch_norm\", {\"dense\": "
+        "410},"
+        "\"batch_norm\", \"relu\", {\"dropout\": 0.5}, {\"dense\": 400}, \"layer_norm\", \"tanh\", "
+        "{\"dense\": 5}, \"softmax\", \"layer_norm\"]}"};
 
     for (size_t i = 0; i < COUNT(models); i++) {
         struct nn_model *model = open_model(models[i]);
@@ -357,7 +361,9 @@ START_TEST(group__leaves_other_models_to_single_leaves)
         "{\"input\": [30], \"loss\": \"cross_entropy\","
         " \"layers\": [{\"dense\": 128}, \"relu\", {\"dense\": 2}]}",
         "{\"input\": [500], \"loss\": \"cross_entropy\","
-        " \"layers\": [{\"dense\": 500}, \"batch_norm\", {\"dense\": 2}]}"};
+        " \"layers\": [{\"dense\": 500, \"name\": \"a\"}, \"batch_norm\", {\"add\": \"a\"}]}",
+        "{\"input\": [2, 40, 40], \"loss\": \"cross_entropy\","
+        " \"layers\": [\"batch_norm\", {\"max_pool\": 2}, {\"dense\": 500}]}"};
     struct nn_model *model = open_model(two_large_layers);
 
     ck_assert(nn_group_suits(model, 32));

@@ -63,6 +63,15 @@ static bool is_large(const struct plan_step *step, size_t samples)
            dense_factors_are_smaller(node, samples);
 }
 
+/* A group gives a step one input, and no workspace. */
+static bool can_run(const struct plan_step *step)
+{
+    const struct op *op = step->op;
+    const bool has_window = op == &op_conv || op == &op_max_pool || op == &op_avg_pool;
+
+    return !has_window && step->tail.last_pool == NULL && step->input[1] == NODE_NONE;
+}
+
 bool nn_group_suits(const struct nn_model *model, size_t samples_max)
 {
     const struct plan *plan = &model->plan;
@@ -70,10 +79,8 @@ bool nn_group_suits(const struct nn_model *model, size_t samples_max)
 
     for (int32_t i = 0; i < (int32_t)plan->count; i++) {
         const struct plan_step *step = &plan->steps[i];
-        const bool is_known = step->op == &op_dense || step->op == &op_pointwise ||
-                              step->op == &op_curved || step->op == &op_dropout;
 
-        if (!is_known || step->input[0] != (i == 0 ? NODE_SAMPLE : i - 1))
+        if (!can_run(step) || step->input[0] != (i == 0 ? NODE_SAMPLE : i - 1))
             return false;
         has_large |= is_large(step, samples_max);
     }
@@ -418,16 +425,14 @@ void nn_group_forward(struct nn_group *group)
 /* Do the steps that the backward pass has yet to do have parameters from `first` on? */
 static bool lacks_parameters(const struct nn_group *group, size_t first)
 {
-    for (size_t i = group->step; i-- > 0;) {
-        const struct node *node = group->model->plan.steps[i].node;
+    const struct plan *plan = &group->model->plan;
 
-        if (node_is_trained(node)) {
-            const size_t count = node->layer.units * (shape_size(node->in) + !node->layer.no_bias);
-
-            return node->at.weight + count > first;
-        }
+    /* Theirs end where those of the later steps begin. */
+    for (size_t i = group->step; i < plan->count; i++) {
+        if (node_is_trained(plan->steps[i].node))
+            return first < plan->steps[i].node->at.weight;
     }
-    return false;
+    return first < group->model->parameters;
 }
 
 void nn_group_backward(struct nn_group *group, size_t first, struct nn_result *results)

@@ -10,8 +10,8 @@
 
 struct nn_group; /* the activations of its leaves */
 
-/* Is the model a chain of dense layers, activations and dropout that a group computes faster than
- * single leaves of this size?  The other functions need that. */
+/* Is the model a chain of dense layers, activations, norms and dropout that a group computes faster
+ * than single leaves of this size?  The other functions need that. */
 bool nn_group_suits(const struct nn_model *model, size_t samples_max);
 
 size_t nn_group_leaf_bytes(const struct nn_model *model, size_t samples_max);
