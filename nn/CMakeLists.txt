@@ -235,7 +235,7 @@ function(nn_loops file isa)
   target_sources(nn PRIVATE $<TARGET_OBJECTS:nn_${table}>)
 endfunction()
 
-foreach(file kernels steps tiles rows dots transforms blocked sparse)
+foreach(file kernels steps tiles rows dots transforms blocked sparse losses masks norms pools)
   nn_loops(${file} base)
   if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|amd64|AMD64")
     nn_loops(${file} avx2 -mavx2 -mfma)

@@ -75,8 +75,10 @@ foreach(isa sse2 avx2)
   gradwire_program_test(NAME test_packed_inference_${isa} PROGRAM test_packed_inference
     ENVIRONMENT GRADWIRE_ISA=${isa} LABELS nn)
 endforeach()
-nn_program(engine_bits engine_bits.c)
-foreach(isa sse2 avx2 avx512)
-  gradwire_script_test(NAME test_engine_bits_${isa} LABELS nn
-    COMMAND env GRADWIRE_ISA=${isa} $<TARGET_FILE:engine_bits>)
+foreach(program engine_bits layer_bits)
+  nn_program(${program} ${program}.c)
+  foreach(isa sse2 avx2 avx512)
+    gradwire_script_test(NAME test_${program}_${isa} LABELS nn
+      COMMAND env GRADWIRE_ISA=${isa} $<TARGET_FILE:${program}>)
+  endforeach()
 endforeach()

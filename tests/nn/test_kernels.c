@@ -62,9 +62,9 @@ START_TEST(kernels__same_bits_in_every_build)
         for (int act = 0; act < ACT_COUNT; act++) {
             fill(y, COUNT, 2);
             fill(x, COUNT, 3);
-            build[b]->forward[act](y, 1.5f, COUNT);
+            build[b]->forward[act](y, y, 1.5f, COUNT);
             got[n++] = nn_hash64(y, sizeof y);
-            build[b]->backward[act](x, y, 1.5f, COUNT);
+            build[b]->backward[act](x, x, y, 1.5f, COUNT);
             got[n++] = nn_hash64(x, sizeof x);
         }
         fill(x, COUNT, 4);
@@ -124,7 +124,7 @@ static double worst(int act, exact_fn *exact, float from, float to)
         if (act == ACT_COUNT)
             kernels_best()->exponential(&y, 1);
         else
-            kernels_best()->forward[act](&y, 1.0f, 1);
+            kernels_best()->forward[act](&y, &y, 1.0f, 1);
         double error = ulps(y, exact((double)x));
         largest = error > largest ? error : largest;
     }
@@ -154,7 +154,7 @@ START_TEST(kernels__ends_of_the_range)
     ck_assert(isnan(x[5]));
 
     float s[] = {-INFINITY, INFINITY, -200.0f, 200.0f, NAN};
-    kernels_best()->forward[ACT_SIGMOID](s, 1.0f, 5);
+    kernels_best()->forward[ACT_SIGMOID](s, s, 1.0f, 5);
     ck_assert_float_eq(s[0], 0.0f);
     ck_assert_float_eq(s[1], 1.0f);
     ck_assert_float_eq(s[2], 0.0f);
@@ -162,7 +162,7 @@ START_TEST(kernels__ends_of_the_range)
     ck_assert(isnan(s[4]));
 
     float t[] = {-INFINITY, INFINITY, -200.0f, 200.0f, NAN};
-    kernels_best()->forward[ACT_TANH](t, 1.0f, 5);
+    kernels_best()->forward[ACT_TANH](t, t, 1.0f, 5);
     ck_assert_float_eq(t[0], -1.0f);
     ck_assert_float_eq(t[1], 1.0f);
     ck_assert_float_eq(t[2], -1.0f);
@@ -170,7 +170,7 @@ START_TEST(kernels__ends_of_the_range)
     ck_assert(isnan(t[4]));
 
     float r[] = {-1.0f, 0.0f, 2.0f, NAN};
-    kernels_best()->forward[ACT_RELU](r, 1.0f, 4);
+    kernels_best()->forward[ACT_RELU](r, r, 1.0f, 4);
     ck_assert_float_eq(r[0], 0.0f);
     ck_assert_float_eq(r[2], 2.0f);
     ck_assert(isnan(r[3]));

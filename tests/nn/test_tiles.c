@@ -3,7 +3,6 @@
 #include "nn/src/kernels/tiles.h"
 
 #include "nn/nn.h"
-#include "nn/src/base/approx.h"
 #include "nn/src/base/cpu.h"
 #include "suite.h"
 
@@ -101,6 +100,14 @@ static void close_memory(void)
     nn_floats_free(memory.before);
     nn_floats_free(memory.expected);
     nn_floats_free(memory.y);
+}
+
+static uint32_t bits_of_float(float value)
+{
+    uint32_t bits;
+
+    memcpy(&bits, &value, sizeof bits);
+    return bits;
 }
 
 static void check_build(const struct tiles *build, uint64_t round)

@@ -7,10 +7,8 @@
 #include <stdint.h>
 #include <string.h>
 
-enum { MANTISSA_BITS = 52, EXPONENT_BIAS = 1023, LOG_TERMS = 12, CIRCLE_TERMS = 9 };
+enum { MANTISSA_BITS = 52, EXPONENT_BIAS = 1023, CIRCLE_TERMS = 9 };
 
-static const double ln2 = 0x1.62e42fefa39efp-1;
-static const double root2 = 0x1.6a09e667f3bcdp+0;
 static const double quarter_turn = 0x1.921fb54442d18p+0; /* pi / 2 */
 
 /* x = 2^e m with m near 1, and log m = 2 artanh s = 2 (s + s^3 / 3 + s^5 / 5 ...). */
@@ -29,13 +27,13 @@ static inline void logs(const double *x, double *out, size_t count)
         bits &= ((uint64_t)1 << MANTISSA_BITS) - 1;
         bits |= (uint64_t)EXPONENT_BIAS << MANTISSA_BITS;
         memcpy(&m, &bits, sizeof m);
-        out[i] = (double)(exponent + (m > root2)) * ln2;
-        m *= halves[m > root2];
+        out[i] = (double)(exponent + (m > elementary_root2)) * elementary_ln2;
+        m *= halves[m > elementary_root2];
         s[i] = (m - 1.0) / (m + 1.0);
         squared[i] = s[i] * s[i];
         sum[i] = 0.0;
     }
-    for (int term = LOG_TERMS; term >= 1; term--) {
+    for (int term = ELEMENTARY_LOG_TERMS; term >= 1; term--) {
         for (size_t i = 0; i < count; i++)
             sum[i] = (sum[i] + 1.0 / (2 * term + 1)) * squared[i];
     }

@@ -3,8 +3,6 @@
 #include "../kernels/kernels.h"
 #include "pass.h"
 
-#include <string.h>
-
 enum { FLAT_RUN = 1024 }; /* floats that are activated at once */
 
 /* A row of one block of the output.  Rows are numbered (sample, block, y). */
@@ -126,9 +124,8 @@ static void activate(const struct infer_pass *pass, size_t from, size_t to, size
 {
     const struct nn_layer *l = &pass->step->node->layer;
 
-    if (pass->op.y != pass->op.x[0])
-        memcpy(pass->op.y + to, pass->op.x[0] + from, count * sizeof(float));
-    kernels_best()->forward[l->kind - NN_RELU](pass->op.y + to, (float)l->value, count);
+    kernels_best()->forward[l->kind - NN_RELU](pass->op.y + to, pass->op.x[0] + from,
+                                               (float)l->value, count);
 }
 
 static void activate_rows(const void *arg, struct part part)

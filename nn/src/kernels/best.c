@@ -4,7 +4,11 @@
 #include "../base/cpu.h"
 #include "blocked.h"
 #include "kernels.h"
+#include "losses.h"
+#include "masks.h"
 #include "nn/parallel.h"
+#include "norms.h"
+#include "pools.h"
 #include "sparse.h"
 #include "steps.h"
 #include "tiles.h"
@@ -88,6 +92,26 @@ const struct blocked *blocked_best(void)
 const struct kernels *kernels_best(void)
 {
     BEST(kernels);
+}
+
+const struct losses *losses_best(void)
+{
+    BEST(losses);
+}
+
+const struct masks *masks_best(void)
+{
+    BEST(masks);
+}
+
+const struct norms *norms_best(void)
+{
+    BEST(norms);
+}
+
+const struct pools *pools_best(void)
+{
+    BEST(pools);
 }
 
 const struct sparse *sparse_best(void)

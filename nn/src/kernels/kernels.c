@@ -5,94 +5,209 @@
  */
 #include "kernels.h"
 
-#include "../base/approx.h"
+#include "approx.h"
 
 #define NAME_OF(x)   #x
 #define STRING_OF(x) NAME_OF(x)
 
+/* Changes a in place.  b is the second operand, if there is one. */
+typedef void map_fn(vec a[WAYS], const vec b[WAYS], float value);
+
+struct operands {
+    float *to;
+    const float *a, *b;
+    float value;
+};
+
+/* Does `count` floats from `first` on, at most WAYS vectors. */
+HOT void map_some(struct operands o, size_t first, size_t count, map_fn *fn)
+{
+    vec a[WAYS], b[WAYS];
+
+    EACH_WAY a[k] = vec_load_part(o.a + first + k * VEC, vec_count(count, k * VEC));
+    EACH_WAY b[k] = vec_load_part(o.b + first + k * VEC, vec_count(count, k * VEC));
+    fn(a, b, o.value);
+    EACH_WAY vec_store_part(o.to + first + k * VEC, a[k], vec_count(count, k * VEC));
+}
+
+INLINE void map(struct operands o, size_t count, map_fn *fn)
+{
+    size_t i = 0;
+
+    for (; i + WAYS * VEC <= count; i += WAYS * VEC)
+        map_some(o, i, WAYS * VEC, fn);
+    if (i < count)
+        map_some(o, i, count - i, fn);
+}
+
+/* ---------- activations ---------- */
+
+/* A NaN stays one in all of them: it must reach the loss and be seen. */
+
+HOT void relu(vec x[WAYS], float value)
+{
+    (void)value;
+    EACH_WAY x[k] = vec_max(vec_all(0.0f), x[k]);
+}
+
+HOT void relu_slope(vec dy[WAYS], const vec y[WAYS], float value)
+{
+    (void)value;
+    EACH_WAY dy[k] = vec_select(y[k] > 0.0f, dy[k], vec_all(0.0f));
+}
+
+HOT void leaky_relu(vec x[WAYS], float value)
+{
+    EACH_WAY x[k] = vec_select(x[k] < 0.0f, value * x[k], x[k]);
+}
+
+HOT void leaky_relu_slope(vec dy[WAYS], const vec y[WAYS], float value)
+{
+    EACH_WAY dy[k] = vec_select(y[k] > 0.0f, dy[k], value * dy[k]);
+}
+
+HOT void sigmoid(vec x[WAYS], float value)
+{
+    approx_sigmoid(x);
+    EACH_WAY x[k] *= value;
+}
+
+HOT void sigmoid_slope(vec dy[WAYS], const vec y[WAYS], float value)
+{
+    EACH_WAY dy[k] *= y[k] * (1.0f - y[k] * (1.0f / value));
+}
+
+HOT void scaled_tanh(vec x[WAYS], float value)
+{
+    approx_tanh(x);
+    EACH_WAY x[k] *= value;
+}
+
+HOT void scaled_tanh_slope(vec dy[WAYS], const vec y[WAYS], float value)
+{
+    EACH_WAY dy[k] *= value - y[k] * (y[k] * (1.0f / value));
+}
+
 /* y = x sigmoid(g) with g = x for silu, and for gelu (tanh form) 2 sqrt(2 / pi) (x + 0.044715 x^3).
  */
-static inline float gelu_gate(float x)
+INLINE void gate(vec out[WAYS], const vec x[WAYS], bool is_gelu)
 {
-    return x * (1.5957691f + 0.07135481f * (x * x));
+    EACH_WAY out[k] = is_gelu ? x[k] * (1.5957691f + 0.07135481f * (x[k] * x[k])) : x[k];
+    approx_sigmoid(out);
 }
 
-static inline float gate_slope(float x, float gate, float gate_by_x)
+INLINE void gated(vec x[WAYS], bool is_gelu)
 {
-    float s = approx_sigmoid(gate);
+    vec s[WAYS];
 
-    return s + x * (s * (1.0f - s)) * gate_by_x;
+    gate(s, x, is_gelu);
+    EACH_WAY x[k] *= s[k];
 }
 
-/* One loop for each activation, so that the expression becomes vector code.  A NaN stays one in all
- * of them: it must reach the loss and be seen. */
-#define ACTIVATION(name, forward, backward)                                                        \
-    static void name##_forward(float *restrict to, float value, size_t count)                      \
+INLINE void gated_slope(vec dy[WAYS], const vec x[WAYS], bool is_gelu)
+{
+    vec s[WAYS], by_x[WAYS];
+
+    gate(s, x, is_gelu);
+    EACH_WAY by_x[k] = is_gelu ? 1.5957691f + 0.21406444f * (x[k] * x[k]) : vec_all(1.0f);
+    EACH_WAY dy[k] *= s[k] + x[k] * (s[k] * (1.0f - s[k])) * by_x[k];
+}
+
+HOT void gelu(vec x[WAYS], float value)
+{
+    (void)value;
+    gated(x, true);
+}
+
+HOT void gelu_slope(vec dy[WAYS], const vec x[WAYS], float value)
+{
+    (void)value;
+    gated_slope(dy, x, true);
+}
+
+HOT void silu(vec x[WAYS], float value)
+{
+    (void)value;
+    gated(x, false);
+}
+
+HOT void silu_slope(vec dy[WAYS], const vec x[WAYS], float value)
+{
+    (void)value;
+    gated_slope(dy, x, false);
+}
+
+#define ACTIVATION(name)                                                                           \
+    HOT void name##_alone(vec x[WAYS], const vec unused[WAYS], float value)                        \
     {                                                                                              \
-        (void)value;                                                                               \
-        for (size_t i = 0; i < count; i++) {                                                       \
-            float x = to[i];                                                                       \
-            to[i] = (forward);                                                                     \
-        }                                                                                          \
+        (void)unused;                                                                              \
+        name(x, value);                                                                            \
     }                                                                                              \
-    static void name##_backward(float *restrict to, const float *restrict by, float value,         \
+    static void name##_forward(float *y, const float *x, float value, size_t count)                \
+    {                                                                                              \
+        map((struct operands){y, x, x, value}, count, name##_alone);                               \
+    }                                                                                              \
+    static void name##_backward(float *dx, const float *dy, const float *by, float value,          \
                                 size_t count)                                                      \
     {                                                                                              \
-        const float inverse = 1.0f / value;                                                        \
-                                                                                                   \
-        (void)inverse;                                                                             \
-        for (size_t i = 0; i < count; i++) {                                                       \
-            float dy = to[i], y = by[i];                                                           \
-            to[i] = (backward);                                                                    \
-        }                                                                                          \
+        map((struct operands){dx, dy, by, value}, count, name##_slope);                            \
     }
 
-ACTIVATION(relu, x<0.0f ? 0.0f : x, y> 0.0f ? dy : 0.0f)
-ACTIVATION(leaky_relu, x<0.0f ? value * x : x, y> 0.0f ? dy : value *dy)
-ACTIVATION(sigmoid, approx_sigmoid(x) * value, (y * (1.0f - y * inverse)) * dy)
-ACTIVATION(tanh, approx_tanh(x) * value, (value - y * (y * inverse)) * dy)
-ACTIVATION(gelu, approx_sigmoid(gelu_gate(x)) * x,
-           gate_slope(y, gelu_gate(y), 1.5957691f + 0.21406444f * (y * y)) * dy)
-ACTIVATION(silu, approx_sigmoid(x) * x, gate_slope(y, y, 1.0f) * dy)
+ACTIVATION(relu)
+ACTIVATION(leaky_relu)
+ACTIVATION(sigmoid)
+ACTIVATION(scaled_tanh)
+ACTIVATION(gelu)
+ACTIVATION(silu)
+
+/* ---------- others ---------- */
 
 static uint32_t magnitude(const float *x, size_t count)
 {
     uint32_t largest = 0;
 
     for (size_t i = 0; i < count; i++) {
-        uint32_t bits = bits_of_float(x[i]) & 0x7fffffffu;
+        uint32_t bits;
+
+        memcpy(&bits, x + i, sizeof bits);
+        bits &= INT32_MAX;
         largest = bits > largest ? bits : largest;
     }
     return largest;
 }
 
+HOT void exp_alone(vec x[WAYS], const vec unused[WAYS], float value)
+{
+    (void)unused;
+    (void)value;
+    approx_exp(x);
+}
+
 static void exponential(float *x, size_t count)
 {
-    for (size_t i = 0; i < count; i++)
-        x[i] = approx_exp(x[i]);
+    map((struct operands){.to = x, .a = x, .b = x}, count, exp_alone);
 }
 
-static void normalize(float *y, const float *x, struct affine map, size_t count)
+static void add(float *restrict y, const float *a, const float *b, size_t count)
 {
     for (size_t i = 0; i < count; i++)
-        y[i] = (x[i] - map.mean) * map.scale + map.shift;
+        y[i] = a[i] + b[i];
 }
 
-static void normalize_backward(float *dx, const float *dy, float scale, const float *x,
-                               struct affine map, size_t count)
+static void multiply(float *restrict y, const float *a, const float *b, size_t count)
 {
     for (size_t i = 0; i < count; i++)
-        dx[i] = dy[i] * scale - ((x[i] - map.mean) * map.scale + map.shift);
+        y[i] = a[i] * b[i];
 }
 
 const struct kernels KERNELS = {
     .name = STRING_OF(KERNELS),
-    .forward = {relu_forward, leaky_relu_forward, sigmoid_forward, tanh_forward, gelu_forward,
-                silu_forward},
-    .backward = {relu_backward, leaky_relu_backward, sigmoid_backward, tanh_backward, gelu_backward,
-                 silu_backward},
+    .forward = {relu_forward, leaky_relu_forward, sigmoid_forward, scaled_tanh_forward,
+                gelu_forward, silu_forward},
+    .backward = {relu_backward, leaky_relu_backward, sigmoid_backward, scaled_tanh_backward,
+                 gelu_backward, silu_backward},
     .magnitude = magnitude,
     .exponential = exponential,
-    .normalize = normalize,
-    .normalize_backward = normalize_backward,
+    .add = add,
+    .multiply = multiply,
 };

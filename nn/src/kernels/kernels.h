@@ -13,29 +13,26 @@
 /* In the order of enum nn_kind, from NN_RELU on. */
 enum activation { ACT_RELU, ACT_LEAKY_RELU, ACT_SIGMOID, ACT_TANH, ACT_GELU, ACT_SILU, ACT_COUNT };
 
-/* (x - mean) scale + shift */
-struct affine {
-    float mean, scale, shift;
-};
-
 struct kernels {
     const char *name;
 
-    /* y = act(y).  value: slope of ACT_LEAKY_RELU, amplitude of ACT_SIGMOID and ACT_TANH. */
-    void (*forward[ACT_COUNT])(float *y, float value, size_t count);
+    /* y = act(x); y may be x.  value: slope of ACT_LEAKY_RELU, amplitude of ACT_SIGMOID and
+     * ACT_TANH. */
+    void (*forward[ACT_COUNT])(float *y, const float *x, float value, size_t count);
 
-    /* dy *= act'(x), by the output of the activation; by x itself for ACT_GELU and ACT_SILU. */
-    void (*backward[ACT_COUNT])(float *dy, const float *y, float value, size_t count);
+    /* dx = dy act'(x); dx may be dy.  `by` is the output of the activation, but x itself for
+     * ACT_GELU and ACT_SILU. */
+    void (*backward[ACT_COUNT])(float *dx, const float *dy, const float *by, float value,
+                                size_t count);
 
     /* Bits of the largest magnitude: 0x7f800000 and above if there is an infinity or a NaN. */
     uint32_t (*magnitude)(const float *x, size_t count);
 
     void (*exponential)(float *x, size_t count);
 
-    /* y = map(x), and dx = dy scale - map(x).  Both may work in place. */
-    void (*normalize)(float *y, const float *x, struct affine map, size_t count);
-    void (*normalize_backward)(float *dx, const float *dy, float scale, const float *x,
-                               struct affine map, size_t count);
+    /* y overlaps neither operand. */
+    void (*add)(float *y, const float *a, const float *b, size_t count);
+    void (*multiply)(float *y, const float *a, const float *b, size_t count);
 };
 
 extern const struct kernels kernels_base;

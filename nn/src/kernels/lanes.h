@@ -63,6 +63,7 @@ enum { LANES = 16, PARTS = LANES / VEC };
 typedef float vec __attribute__((vector_size(VEC * sizeof(float))));
 typedef float vec_unaligned __attribute__((vector_size(sizeof(vec)), aligned(sizeof(float))));
 typedef int32_t vec_mask __attribute__((vector_size(sizeof(vec))));
+typedef uint32_t vec_words __attribute__((vector_size(sizeof(vec))));
 
 INLINE vec vec_load(const float *from)
 {
@@ -201,6 +202,100 @@ INLINE vec vec_fma(vec a, vec b, vec c)
 #endif
 #endif
 
+/* As vec_load_first and vec_store_first, but without a mask where a known count needs none.  A load
+ * would have to wait for a masked store that it overlaps. */
+INLINE vec vec_load_part(const float *from, size_t count)
+{
+#if defined(__AVX512F__)
+    if (__builtin_constant_p(count) && count == VEC / 2)
+        return _mm512_zextps256_ps512(_mm256_loadu_ps(from));
+#endif
+    if (__builtin_constant_p(count) && count == VEC)
+        return vec_load(from);
+    return vec_load_first(from, count);
+}
+
+INLINE void vec_store_part(float *to, vec value, size_t count)
+{
+    if (__builtin_constant_p(count) && (count == VEC || count == VEC / 2))
+        memcpy(to, &value, count * sizeof *to);
+    else
+        vec_store_first(to, value, count);
+}
+
+/* 0, 1, 2 ... */
+INLINE vec_mask vec_places(void)
+{
+    static const int32_t places[] = {0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15};
+    vec_mask out;
+
+    memcpy(&out, places, sizeof out);
+    return out;
+}
+
+/* a > b ? a : b, so b if either is a NaN. */
+INLINE vec vec_max(vec a, vec b)
+{
+#if defined(__AVX512F__)
+    return _mm512_max_ps(a, b);
+#elif defined(__AVX2__)
+    return _mm256_max_ps(a, b);
+#else
+    return vec_select(a > b, a, b);
+#endif
+}
+
+/* a < b ? a : b */
+INLINE vec vec_min(vec a, vec b)
+{
+#if defined(__AVX512F__)
+    return _mm512_min_ps(a, b);
+#elif defined(__AVX2__)
+    return _mm256_min_ps(a, b);
+#else
+    return vec_select(a < b, a, b);
+#endif
+}
+
+/* `yes` where the value is a NaN or above the best. */
+INLINE vec vec_select_larger(vec value, vec best, vec yes, vec no)
+{
+#if defined(__AVX512F__)
+    const __mmask16 is_number = _mm512_cmp_ps_mask(value, value, _CMP_ORD_Q);
+
+    return _mm512_mask_mov_ps(yes, _mm512_mask_cmp_ps_mask(is_number, value, best, _CMP_NGT_UQ),
+                              no);
+#else
+    /* NOLINTNEXTLINE(misc-redundant-expression): true for a NaN */
+    return vec_select((value > best) | (value != value), yes, no);
+#endif
+}
+
+/* The upper 32 bits of each product. */
+INLINE vec_words vec_multiply_high(vec_words a, uint32_t b)
+{
+#if defined(__AVX512F__)
+    const __m512i factor = _mm512_set1_epi64(b);
+    const __m512i even = _mm512_mul_epu32((__m512i)a, factor);
+    const __m512i odd = _mm512_mul_epu32(_mm512_srli_epi64((__m512i)a, 32), factor);
+
+    return (vec_words)_mm512_mask_shuffle_epi32(odd, 0x5555, even, _MM_PERM_CDAB);
+#elif defined(__AVX2__)
+    const __m256i factor = _mm256_set1_epi64x(b);
+    const __m256i even = _mm256_mul_epu32((__m256i)a, factor);
+    const __m256i odd = _mm256_mul_epu32(_mm256_srli_epi64((__m256i)a, 32), factor);
+
+    return (vec_words)_mm256_blend_epi32(_mm256_srli_epi64(even, 32), odd, 0xaa);
+#elif defined(__aarch64__)
+    return vuzp2q_u32((vec_words)vmull_n_u32(vget_low_u32(a), b),
+                      (vec_words)vmull_high_n_u32(a, b));
+#else
+    for (int i = 0; i < VEC; i++)
+        a[i] = (uint32_t)((uint64_t)a[i] * b >> 32);
+    return a;
+#endif
+}
+
 INLINE vec vec_sqrt(vec value)
 {
 #if defined(__AVX512F__)
@@ -282,6 +377,52 @@ INLINE float lanes_sum(const vec parts[PARTS])
     const quad four = (q[0] + q[2]) + (q[1] + q[3]);
 
     return (four[0] + four[2]) + (four[1] + four[3]);
+}
+
+/* The steps of lanes_sum that add whole registers. */
+INLINE vec parts_sum(const vec parts[PARTS])
+{
+    if (PARTS == 4)
+        return (parts[0] + parts[PARTS / 2]) + (parts[PARTS / 4] + parts[PARTS - 1]);
+    return PARTS == 2 ? parts[0] + parts[PARTS - 1] : parts[0];
+}
+
+/* Exchanges the elements that are `distance` apart, which is a power of two. */
+INLINE vec vec_swap(vec value, int32_t distance)
+{
+#ifdef __clang__
+    vec out = value;
+
+    UNROLL
+    for (int32_t i = 0; i < VEC; i++)
+        out[i] = value[i ^ distance];
+    return out;
+#else
+    return __builtin_shuffle(value, vec_places() ^ distance);
+#endif
+}
+
+/* The other steps of lanes_sum, for VEC results of parts_sum at once: element i is the sum of
+ * rows[i].  Each step merges two vectors into one. */
+HOT vec vec_sums(const vec rows[VEC])
+{
+    vec sums[VEC];
+
+    memcpy(sums, rows, sizeof sums);
+    UNROLL
+    for (int32_t step = 1; step <= 4; step++) {
+        const int32_t distance = VEC >> step;
+        const vec_mask is_upper = (vec_places() & distance) != 0;
+
+        UNROLL
+        for (int32_t i = 0; i < distance; i++) {
+            const vec lower = sums[i], upper = sums[i + distance];
+
+            sums[i] = vec_select(is_upper, upper, lower) +
+                      vec_swap(vec_select(is_upper, lower, upper), distance);
+        }
+    }
+    return sums[0];
 }
 
 #endif

@@ -40,36 +40,6 @@ static void sums(const struct dots *job)
     }
 }
 
-static float centered_dot(const float *x, float mean, const float *y, size_t len)
-{
-    vec total[PARTS] = {{0}};
-    size_t j = 0;
-
-    for (; j + LANES <= len; j += LANES) {
-        __builtin_prefetch(x + len + j, 0, 2); /* the next channel */
-        UNROLL
-        for (size_t p = 0; p < PARTS; p++) {
-            const vec distance = vec_load(x + j + p * VEC) - mean;
-
-            total[p] = vec_fma(y ? vec_load(y + j + p * VEC) : distance, distance, total[p]);
-        }
-    }
-    if (j < len) {
-        float rest[LANES] = {0};
-
-        for (size_t i = 0; i < len % LANES; i++)
-            rest[i] = x[j + i] - mean;
-        UNROLL
-        for (size_t p = 0; p < PARTS; p++, j += VEC) {
-            const vec distance = vec_load(rest + p * VEC);
-
-            total[p] = vec_fma(y ? vec_load_first(y + j, vec_count(len, j)) : distance, distance,
-                               total[p]);
-        }
-    }
-    return lanes_sum(total);
-}
-
 /* ---------- pool ---------- */
 
 /* Up to a vector of samples of one window: where they begin in x and in y. */
@@ -342,7 +312,6 @@ const struct tiles FOR_ISA(tiles) = {.name = STRING_OF(FOR_ISA(tiles)),
                                      .pool = pool,
                                      .unpool = unpool,
                                      .sums = sums,
-                                     .centered_dot = centered_dot,
                                      .copy = copy,
                                      .transpose = transpose,
                                      .pack = pack,

@@ -108,9 +108,6 @@ struct tiles {
     /* y[i] = sum of a[i], its runs added as dots does; x, cols and y_row are not looked at. */
     void (*sums)(const struct dots *job);
 
-    /* The sum of (x - mean) y in the order of dots.  y NULL: of (x - mean)^2. */
-    float (*centered_dot)(const float *x, float mean, const float *y, size_t len);
-
     void (*copy)(const struct copy *job);
     void (*transpose)(const struct copy *job); /* to is (cols, rows) */
 

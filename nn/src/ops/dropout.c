@@ -4,11 +4,14 @@
  * mean does.  Which ones depends on (seed, step, sample, layer, value) and not on the place of the
  * sample in the leaf: the same for any number of nodes.
  */
-#include "op.h"
+#include "../kernels/kernels.h"
+#include "../kernels/masks.h"
+#include "split.h"
 
+#include <math.h>
 #include <string.h>
 
-enum { WORDS = 4 };
+enum { ITEM_VALUES = 1024 }; /* their mask is applied while it is in the cache */
 
 /* Philox counters are shared by all uses of randomness in a run; these are dropout's. */
 static const uint64_t purpose_dropout = (uint64_t)0x6472 << 48;
@@ -20,41 +23,53 @@ static size_t keep(const struct node *node, const struct tail *tail, size_t coun
     return shape_size(node->out) * count;
 }
 
-static void draw_mask(const struct op_pass *pass, size_t sample)
+static void drop_values(const void *arg, struct part part)
 {
-    const struct nn_batch *batch = pass->batch;
-    const size_t values = shape_size(pass->node->out);
+    const struct op_pass *pass = arg;
     const double chance = pass->node->layer.value;
-    uint32_t words[WORDS];
+    struct draw draw = {.seed = pass->batch->seed,
+                        .stream = purpose_dropout | pass->batch->step,
+                        .ids = pass->batch->ids,
+                        .layer = pass->node->idx,
+                        .limit = (uint32_t)fmin(ceil(chance * 0x1p32), UINT32_MAX),
+                        .scale = (float)(1.0 / (1.0 - chance)),
+                        .count = pass->count,
+                        .mask = pass->keep};
 
-    nn_philox(batch->seed, batch->ids == NULL ? sample : batch->ids[sample],
-              purpose_dropout | batch->step, words);
-    const uint64_t key = (uint64_t)words[1] << 32 | words[0];
-    for (size_t i = 0; i < values; i++) {
-        if (i % WORDS == 0)
-            nn_philox(key, i / WORDS, pass->node->idx, words);
-        pass->keep[i * pass->count + sample] =
-            words[i % WORDS] < chance * 0x1p32 ? 0.0f : (float)(1.0 / (1.0 - chance));
+    for (size_t first = part.first * ITEM_VALUES; first < part.end * ITEM_VALUES;
+         first += ITEM_VALUES) {
+        const size_t values = size_min(shape_size(pass->node->out) - first, ITEM_VALUES);
+        const size_t at = first * pass->count;
+
+        draw.values = (struct range){first, first + values};
+        masks_best()->draw(&draw);
+        kernels_best()->multiply(pass->y + at, pass->x[0] + at, pass->keep + at,
+                                 values * pass->count);
     }
 }
 
 static void forward(const struct op_pass *pass)
 {
-    const size_t count = shape_size(pass->node->out) * pass->count;
+    const size_t values = shape_size(pass->node->out), floats = values * pass->count;
 
-    memcpy(pass->y, pass->x[0], count * sizeof *pass->y);
-    for (size_t i = 0; pass->training && i < pass->count; i++)
-        draw_mask(pass, i);
-    for (size_t i = 0; pass->training && i < count; i++)
-        pass->y[i] *= pass->keep[i];
+    if (pass->training)
+        split(pass, div_ceil(values, ITEM_VALUES), floats * COST_OF_VALUE, drop_values, pass);
+    else
+        memcpy(pass->y, pass->x[0], floats * sizeof *pass->y);
+}
+
+static void mask_gradient(const void *arg, struct part part)
+{
+    const struct op_pass *pass = arg;
+
+    kernels_best()->multiply(pass->dx[0] + part.first, pass->dy + part.first,
+                             pass->keep + part.first, part.end - part.first);
 }
 
 static bool backward(const struct op_pass *pass)
 {
-    const size_t count = shape_size(pass->node->out) * pass->count;
-
-    for (size_t i = 0; pass->dx[0] != NULL && i < count; i++)
-        pass->dx[0][i] = pass->dy[i] * pass->keep[i];
+    if (pass->dx[0] != NULL)
+        split_outputs(pass, mask_gradient);
     return true;
 }
 

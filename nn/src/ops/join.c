@@ -1,29 +1,27 @@
 /* SPDX-License-Identifier: MIT */
 /* Two inputs become one output: added, or one behind the other. */
+#include "../kernels/kernels.h"
 #include "split.h"
 
 #include <string.h>
 
-/* An item is a float of the output. */
-static void split_values(const struct op_pass *pass, split_fn *fn)
-{
-    const size_t count = shape_size(pass->node->out) * pass->count;
-
-    split(pass, count, count * COST_OF_VALUE, fn, pass);
-}
+enum { CHUNK_FLOATS = 2048 }; /* are activated while they are in the first-level cache */
 
 static void add_values(const void *arg, struct part part)
 {
     const struct op_pass *pass = arg;
 
-    for (size_t i = part.first; i < part.end; i++)
-        pass->y[i] = pass->x[0][i] + pass->x[1][i];
-    tail_forward(&pass->tail, pass->y + part.first, part.end - part.first);
+    for (size_t at = part.first; at < part.end; at += CHUNK_FLOATS) {
+        const size_t len = size_min(part.end - at, CHUNK_FLOATS);
+
+        kernels_best()->add(pass->y + at, pass->x[0] + at, pass->x[1] + at, len);
+        tail_forward(&pass->tail, pass->y + at, len);
+    }
 }
 
 static void add_forward(const struct op_pass *pass)
 {
-    split_values(pass, add_values);
+    split_outputs(pass, add_values);
 }
 
 static void add_values_back(const void *arg, struct part part)
@@ -41,7 +39,7 @@ static void add_values_back(const void *arg, struct part part)
 
 static bool add_backward(const struct op_pass *pass)
 {
-    split_values(pass, add_values_back);
+    split_outputs(pass, add_values_back);
     return true;
 }
 

@@ -6,45 +6,45 @@
  */
 #include "norm.h"
 
+#include "../kernels/kernels.h"
+#include "../kernels/norms.h"
 #include "../kernels/tiles.h"
+#include "pool.h"
 #include "signs.h"
 #include "split.h"
 
-#include <math.h>
 #include <string.h>
 
-static float inverse_deviation(double variance)
-{
-    return (float)(1.0 / sqrt(variance + 1e-5)); /* as PyTorch has it, in both */
-}
-
-static float shift_at(const struct op_pass *pass, size_t idx)
-{
-    const struct node *node = pass->node;
-
-    return node->layer.no_bias ? 0.0f : pass->weights[node->at.bias + idx];
-}
-
-static float dot(const float *a, const float *b, size_t len)
-{
-    const size_t at = 0;
-    float sum;
-
-    tiles_best()->dots(&(struct dots){
-        .rows = 1, .cols = 1, .runs = 1, .len = len, .a = a, .x = b, .at = &at, .y = &sum});
-    return sum;
-}
+static const float zeros[CHANNELS_MAX];
 
 /* ---------- over the leaf ---------- */
 
 /*
- * A channel goes through all its passes while it is in the cache, and through the tail in chunks
- * that fit in the first level.  The backward pass recomputes the normalized values.  What a pool
- * reads, and its gradient, exist only for one channel at a time, in the workspace.
+ * A *block* is one channel, or several short ones.  It goes through all its passes while it is in
+ * the cache, and through the tail in chunks that fit in the first level.  The backward pass
+ * recomputes the normalized values.  What a pool reads, and its gradient, exist only for one block
+ * at a time, in the workspace.
  */
-enum { CHUNK_FLOATS = 512 };
+enum { CHUNK_FLOATS = 512, BLOCK_FLOATS = 4096 };
 
-/* Mean and variance of each channel, then the choices of the pool. */
+static_assert((int)POOL_CHANNELS <= (int)CHANNELS_MAX, "a block can be what a pool takes at once");
+
+struct block {
+    size_t first;             /* channel */
+    struct channels channels; /* of x */
+    float *mean, *variance;   /* in keep */
+    const float *shift;
+    float inverse[CHANNELS_MAX], scale[CHANNELS_MAX];
+};
+
+/* Adjacent floats of a block: whole channels, or a part of one. */
+struct chunk {
+    size_t channel, channels; /* counted within the block; no channels: the block has ended */
+    size_t col, len;          /* in each channel */
+    size_t at, floats;        /* in the block */
+};
+
+/* The means and the variances of the channels, then the choices of the pool. */
 static size_t batch_keep(const struct node *node, const struct tail *tail, size_t count)
 {
     const size_t statistics = 2 * (size_t)node->in.channels;
@@ -54,9 +54,19 @@ static size_t batch_keep(const struct node *node, const struct tail *tail, size_
     return whole_lines(statistics) + op_max_pool.keep(tail->last_pool, tail, count);
 }
 
+/* Holds a block of any number of samples up to `count`. */
+static size_t block_capacity(const struct node *node, size_t count)
+{
+    const size_t lanes = size_max(count, size_min(count, POOL_FEW_SAMPLES) * POOL_CHANNELS);
+
+    return whole_lines(size_max((size_t)node->in.height * node->in.width * lanes, BLOCK_FLOATS));
+}
+
 static size_t batch_workspace(const struct node *node, const struct tail *tail, size_t count)
 {
-    return tail->last_pool == NULL ? 0 : (size_t)node->in.height * node->in.width * count;
+    if (tail->last_pool == NULL)
+        return 0;
+    return block_capacity(node, count) + op_max_pool.workspace(tail->last_pool, tail, count);
 }
 
 static size_t channel_floats(const struct op_pass *pass)
@@ -64,23 +74,76 @@ static size_t channel_floats(const struct op_pass *pass)
     return (size_t)pass->node->in.height * pass->node->in.width * pass->count;
 }
 
-static struct affine map_of(const struct op_pass *pass, size_t c)
+static size_t block_channels(const struct op_pass *pass)
 {
-    const float inverse = inverse_deviation((double)pass->keep[2 * c + 1]);
-
-    return (struct affine){pass->keep[2 * c], inverse * pass->weights[pass->node->at.weight + c],
-                           shift_at(pass, c)};
+    if (pass->tail.last_pool != NULL && pass->count <= POOL_FEW_SAMPLES)
+        return POOL_CHANNELS;
+    return size_min(size_max(BLOCK_FLOATS / channel_floats(pass), 1), CHANNELS_MAX);
 }
 
-/* Runs the pool on channel c, between the workspace and the pass's y or dy. */
-static void pool_channel(const struct op_pass *pass, size_t c, float *workspace, bool is_backward)
+/* Leaves the factors to find_scales. */
+static void block_init(struct block *block, const struct op_pass *pass, size_t idx)
+{
+    const struct node *node = pass->node;
+    const size_t n = channel_floats(pass), most = block_channels(pass), first = idx * most;
+
+    block->first = first;
+    block->channels =
+        (struct channels){pass->x[0] + first * n, size_min(node->in.channels - first, most), n};
+    block->mean = pass->keep + first;
+    block->variance = pass->keep + node->in.channels + first;
+    block->shift = node->layer.no_bias ? zeros : pass->weights + node->at.bias + first;
+}
+
+static void find_scales(const struct op_pass *pass, struct block *block)
+{
+    norms_best()->inverse_deviations(block->inverse, block->variance, block->channels.count);
+    kernels_best()->multiply(block->scale, block->inverse,
+                             pass->weights + pass->node->at.weight + block->first,
+                             block->channels.count);
+}
+
+/* A chunk of zeros is followed by the first. */
+static bool next_chunk(const struct block *block, struct chunk *chunk)
+{
+    const size_t n = block->channels.len;
+
+    chunk->at += chunk->floats;
+    chunk->col += chunk->len;
+    if (chunk->col == n) {
+        chunk->channel += chunk->channels;
+        chunk->col = 0;
+    }
+    chunk->len = size_min(n - chunk->col, CHUNK_FLOATS);
+    chunk->channels =
+        size_min(n < CHUNK_FLOATS ? CHUNK_FLOATS / n : 1, block->channels.count - chunk->channel);
+    chunk->floats = chunk->channels * chunk->len;
+    return chunk->channels > 0;
+}
+
+/* Writes a chunk to y, as far as the activation that follows the norm. */
+static void normalize_chunk(const struct op_pass *pass, const struct block *block,
+                            const struct chunk *chunk, float *y)
+{
+    const size_t c = chunk->channel;
+
+    norms_best()->normalize(
+        y, (struct channels){block->channels.x + chunk->at, chunk->channels, chunk->len},
+        (struct maps){block->mean + c, block->scale + c, block->shift + c});
+    tail_forward(&pass->tail, y, chunk->floats);
+}
+
+/* Runs the pool on a block, between the workspace and the pass's y or dy. */
+static void pool_block(const struct op_pass *pass, const struct block *block, float *workspace,
+                       bool is_backward)
 {
     struct node node = *pass->tail.last_pool;
-    const size_t at = c * node.out.height * node.out.width * pass->count;
-    struct op_pass pool = {.node = &node, .count = pass->count};
+    const size_t at = block->first * node.out.height * node.out.width * pass->count;
+    struct op_pass pool = {.node = &node, .count = pass->count, .training = pass->training};
 
     pool.keep = pass->keep + whole_lines(2 * (size_t)node.in.channels) + at;
-    node.in.channels = node.out.channels = 1;
+    pool.workspace = workspace + block_capacity(pass->node, pass->count);
+    node.in.channels = node.out.channels = (uint32_t)block->channels.count;
     if (is_backward) {
         pool.dy = pass->dy + at;
         pool.dx[0] = workspace;
@@ -97,145 +160,164 @@ static uint8_t *signs_of(const struct op_pass *pass, size_t c)
     return pass->signs + c * signs_channel_len(pass->node->in, pass->count);
 }
 
-/* Writes channel c to y, through the tail up to the pool. */
-static void normalize_channel(const struct op_pass *pass, size_t c, float *y)
+/* Writes a block to y, through the tail up to the pool. */
+static void normalize_block(const struct op_pass *pass, const struct block *block, float *y)
 {
     const struct tail after_add = {.activation = pass->tail.add_activation};
-    const struct affine map = map_of(pass, c);
-    const size_t n = channel_floats(pass);
+    const size_t top = block->first * block->channels.len;
+    const bool keeps_signs = pass->training && pass->signs != NULL;
 
-    for (size_t at = 0; at < n; at += CHUNK_FLOATS) {
-        const size_t len = size_min(n - at, CHUNK_FLOATS);
+    for (struct chunk chunk = {0}; next_chunk(block, &chunk);) {
+        float *to = y + chunk.at;
 
-        kernels_best()->normalize(y + at, pass->x[0] + c * n + at, map, len);
-        tail_forward(&pass->tail, y + at, len);
+        normalize_chunk(pass, block, &chunk, to);
         if (pass->tail.add != NULL)
-            nn_add(y + at, pass->x[1] + c * n + at, len);
-        tail_forward(&after_add, y + at, len);
-        if (pass->training && pass->signs != NULL)
-            tiles_best()->signs(signs_of(pass, c) + at / 8, y + at, len);
+            nn_add(to, pass->x[1] + top + chunk.at, chunk.floats);
+        tail_forward(&after_add, to, chunk.floats);
+        for (size_t i = 0; keeps_signs && i < chunk.channels; i++) {
+            tiles_best()->signs(signs_of(pass, block->first + chunk.channel + i) + chunk.col / 8,
+                                to + i * chunk.len, chunk.len);
+        }
     }
 }
 
-static void forward_channels(const void *arg, struct part part)
+static void forward_blocks(const void *arg, struct part part)
 {
     const struct op_pass *pass = arg;
     const bool pools = pass->tail.last_pool != NULL;
-    const size_t n = channel_floats(pass);
+    struct block block;
 
-    for (size_t c = part.first; c < part.end; c++) {
-        float *mean = pass->keep + 2 * c, *variance = mean + 1;
-
-        *mean = pass->weights[pass->node->at.mean + c];
-        *variance = pass->weights[pass->node->at.variance + c];
+    for (size_t i = part.first; i < part.end; i++) {
+        block_init(&block, pass, i);
         if (pass->training && !pass->node->frozen) {
-            sum_rows(mean, pass->x[0] + c * n, 1, n);
-            *mean /= (float)n;
-            *variance = tiles_best()->centered_dot(pass->x[0] + c * n, *mean, NULL, n) / (float)n;
+            norms_best()->statistics(block.channels, block.mean, block.variance);
+        } else {
+            const float *weights = pass->weights + block.first;
+            const size_t len = block.channels.count * sizeof *weights;
+
+            memcpy(block.mean, weights + pass->node->at.mean, len);
+            memcpy(block.variance, weights + pass->node->at.variance, len);
         }
-        normalize_channel(pass, c, pools ? part.workspace : pass->y + c * n);
+        find_scales(pass, &block);
+        normalize_block(pass, &block,
+                        pools ? part.workspace : pass->y + block.first * block.channels.len);
         if (pools)
-            pool_channel(pass, c, part.workspace, false);
+            pool_block(pass, &block, part.workspace, false);
     }
 }
 
-static void split_channels(const struct op_pass *pass, split_fn *fn)
+static void split_blocks(const struct op_pass *pass, split_fn *fn)
 {
     const size_t channels = pass->node->in.channels;
 
-    split(pass, channels, channels * channel_floats(pass) * COST_OF_VALUE, fn, pass);
+    split(pass, div_ceil(channels, block_channels(pass)),
+          channels * channel_floats(pass) * COST_OF_VALUE, fn, pass);
 }
 
 static void batch_forward(const struct op_pass *pass)
 {
-    split_channels(pass, forward_channels);
+    split_blocks(pass, forward_blocks);
 }
 
-/* Takes a chunk of a channel of dy back through the add and the activation after it. */
-static void undo_add(const struct op_pass *pass, size_t c, struct range chunk)
+/* Takes a chunk of dy back through the add and the activation after it. */
+static void undo_add(const struct op_pass *pass, const struct block *block,
+                     const struct chunk *chunk)
 {
     const struct tail after_add = {.activation = pass->tail.add_activation};
-    const size_t top = c * channel_floats(pass), at = top + chunk.first;
-    const size_t len = chunk.end - chunk.first;
+    const size_t n = block->channels.len, at = block->first * n + chunk->at;
+    const size_t first = block->first + chunk->channel;
+    const bool gates = pass->signs != NULL && !pass->dy_is_gated;
 
     if (pass->signs == NULL)
-        tail_backward(&after_add, pass->y + at, pass->dy + at, len);
-    else if (!pass->dy_is_gated)
-        tiles_best()->gate(pass->dy + top, signs_of(pass, c), chunk);
+        tail_backward(&after_add, pass->y + at, pass->dy + at, chunk->floats);
+    for (size_t c = first; gates && c < first + chunk->channels; c++) {
+        tiles_best()->gate(pass->dy + c * n, signs_of(pass, c),
+                           (struct range){chunk->col, chunk->col + chunk->len});
+    }
     if (pass->dx[1] != NULL && pass->dx[1] != pass->dy)
-        tiles_best()->copy(&(struct copy){pass->dx[1] + at, 0, pass->dy + at, 0, 1, len});
+        tiles_best()->copy(&(struct copy){pass->dx[1] + at, 0, pass->dy + at, 0, 1, chunk->floats});
 }
 
-/* Takes a channel of dy back through the tail, and returns where it is then. */
-static const float *undo_tail(const struct op_pass *pass, size_t c, struct affine map,
+/* Takes a block of dy back through the tail, and returns where it is then. */
+static const float *undo_tail(const struct op_pass *pass, const struct block *block,
                               float *workspace)
 {
-    const size_t n = channel_floats(pass);
-    float *dy = pass->tail.last_pool != NULL ? workspace : pass->dy + c * n;
+    const bool pools = pass->tail.last_pool != NULL;
+    float *dy = pools ? workspace : pass->dy + block->first * block->channels.len;
     _Alignas(64) float y[CHUNK_FLOATS];
 
-    if (pass->tail.last_pool != NULL)
-        pool_channel(pass, c, workspace, true);
-    for (size_t at = 0; at < n; at += CHUNK_FLOATS) {
-        const size_t len = size_min(n - at, CHUNK_FLOATS);
-
+    if (pools)
+        pool_block(pass, block, workspace, true);
+    for (struct chunk chunk = {0}; next_chunk(block, &chunk);) {
         if (pass->tail.add != NULL)
-            undo_add(pass, c, (struct range){at, at + len});
+            undo_add(pass, block, &chunk);
         if (pass->tail.activation == NULL)
             continue;
-        kernels_best()->normalize(y, pass->x[0] + c * n + at, map, len);
-        tail_forward(&pass->tail, y, len);
-        tail_backward(&pass->tail, y, dy + at, len);
+        normalize_chunk(pass, block, &chunk, y);
+        tail_backward(&pass->tail, y, dy + chunk.at, chunk.floats);
     }
     return dy;
 }
 
-static void backward_channels(const void *arg, struct part part)
+/* The running statistics move by their distance from the leaf's, for each sample. */
+static void write_running_gradients(const struct op_pass *pass, const struct block *block)
 {
-    const struct op_pass *pass = arg;
     const struct places *at = &pass->node->at;
-    const size_t n = channel_floats(pass);
-    const float count = (float)pass->count;
+    const size_t n = block->channels.len;
+    const float count = (float)pass->count, *weights = pass->weights + block->first;
+    float *grad = pass->grad + block->first;
 
-    for (size_t c = part.first; c < part.end; c++) {
-        const float *x = pass->x[0] + c * n;
-        const float variance = pass->keep[2 * c + 1], inverse = inverse_deviation((double)variance);
-        const struct affine map = map_of(pass, c);
-        const float *dy = undo_tail(pass, c, map, part.workspace);
-        float sum;
-
-        sum_rows(&sum, dy, 1, n);
-        const float moment = tiles_best()->centered_dot(x, map.mean, dy, n) * inverse;
-        const struct affine by_statistics = {map.mean, map.scale * inverse * moment / (float)n,
-                                             map.scale * sum / (float)n};
-
-        pass->grad[at->weight + c] = moment;
-        if (!pass->node->layer.no_bias)
-            pass->grad[at->bias + c] = sum;
+    for (size_t c = 0; c < block->channels.count; c++)
+        grad[at->mean + c] = count * (weights[at->mean + c] - block->mean[c]);
+    for (size_t c = 0; c < block->channels.count; c++) {
+        const float variance = block->variance[c], running = weights[at->variance + c];
         /* The variance of what the leaf was drawn from; a single value tells nothing of it. */
-        const float seen =
-            n == 1 ? pass->weights[at->variance + c] : variance * ((float)n / (float)(n - 1));
-        pass->grad[at->mean + c] = count * (pass->weights[at->mean + c] - map.mean);
-        pass->grad[at->variance + c] = count * (pass->weights[at->variance + c] - seen);
-        if (pass->dx[0] != NULL)
-            kernels_best()->normalize_backward(pass->dx[0] + c * n, dy, map.scale, x, by_statistics,
-                                               n);
+        const float seen = n == 1 ? running : variance * ((float)n / (float)(n - 1));
+
+        grad[at->variance + c] = count * (running - seen);
     }
 }
 
-/* The running statistics do not depend on the leaf, so the norm only scales dy. */
-static void backward_frozen_channels(const void *arg, struct part part)
+static void backward_block(const struct op_pass *pass, const struct block *block, const float *dy)
+{
+    const size_t n = block->channels.len, channels = block->channels.count;
+    float *grad = pass->grad + block->first;
+    float sum[CHANNELS_MAX], moment[CHANNELS_MAX], scale[CHANNELS_MAX], shift[CHANNELS_MAX];
+
+    norms_best()->gradient_sums(block->channels, block->mean, dy, sum, moment);
+    for (size_t c = 0; c < channels; c++) {
+        moment[c] *= block->inverse[c];
+        scale[c] = block->scale[c] * block->inverse[c] * moment[c] / (float)n;
+        shift[c] = block->scale[c] * sum[c] / (float)n;
+    }
+    memcpy(grad + pass->node->at.weight, moment, channels * sizeof *grad);
+    if (!pass->node->layer.no_bias)
+        memcpy(grad + pass->node->at.bias, sum, channels * sizeof *grad);
+    write_running_gradients(pass, block);
+    if (pass->dx[0] != NULL) {
+        norms_best()->normalize_backward(pass->dx[0] + block->first * n, dy, block->scale,
+                                         block->channels, (struct maps){block->mean, scale, shift});
+    }
+}
+
+static void backward_blocks(const void *arg, struct part part)
 {
     const struct op_pass *pass = arg;
-    const size_t n = channel_floats(pass);
+    struct block block;
 
-    for (size_t c = part.first; c < part.end; c++) {
-        const struct affine map = map_of(pass, c);
-        const float *dy = undo_tail(pass, c, map, part.workspace);
+    for (size_t i = part.first; i < part.end; i++) {
+        block_init(&block, pass, i);
+        find_scales(pass, &block);
+        const size_t n = block.channels.len;
+        const float *dy = undo_tail(pass, &block, part.workspace);
 
-        if (pass->dx[0] != NULL) {
-            kernels_best()->normalize(pass->dx[0] + c * n, dy, (struct affine){.scale = map.scale},
-                                      n);
+        if (!pass->node->frozen) {
+            backward_block(pass, &block, dy);
+        } else if (pass->dx[0] != NULL) {
+            /* The running statistics do not depend on the leaf, so the norm only scales dy. */
+            norms_best()->normalize(pass->dx[0] + block.first * n,
+                                    (struct channels){dy, block.channels.count, n},
+                                    (struct maps){zeros, block.scale, zeros});
         }
     }
 }
@@ -244,11 +326,9 @@ static bool batch_backward(const struct op_pass *pass)
 {
     const struct places *at = &pass->node->at;
 
-    if (pass->node->frozen) {
-        split_channels(pass, backward_frozen_channels);
+    split_blocks(pass, backward_blocks);
+    if (pass->node->frozen)
         return true;
-    }
-    split_channels(pass, backward_channels);
     return nn_all_finite(pass->grad + at->weight,
                          at->variance + pass->node->in.channels - at->weight);
 }
@@ -275,11 +355,14 @@ static void scale_channels(const struct op_pass *pass, float *to, const float *f
     const struct nn_layer *layer = &pass->node->layer;
     const size_t n = channel_floats(pass);
 
-    for (size_t c = 0; c < layer->units; c++) {
-        const struct affine map = {centers ? layer->mean[c] : 0.0f, 1.0f / layer->deviation[c],
-                                   0.0f};
+    for (size_t first = 0; first < layer->units; first += CHANNELS_MAX) {
+        const size_t count = size_min(layer->units - first, CHANNELS_MAX);
+        float scale[CHANNELS_MAX];
 
-        kernels_best()->normalize(to + c * n, from + c * n, map, n);
+        for (size_t c = 0; c < count; c++)
+            scale[c] = 1.0f / layer->deviation[first + c];
+        norms_best()->normalize(to + first * n, (struct channels){from + first * n, count, n},
+                                (struct maps){centers ? layer->mean + first : zeros, scale, zeros});
     }
 }
 
@@ -299,97 +382,56 @@ const struct op op_normalize = {.forward = constant_forward, .backward = constan
 
 /* ---------- over a sample ---------- */
 
-/* The normalised values, and the inverse deviation of each sample. */
-static size_t layer_keep(const struct node *node, const struct tail *tail, size_t count)
-{
-    (void)tail;
-    return (shape_size(node->in) + 1) * count;
-}
-
-/* Two sums for each sample. */
-static size_t layer_scratch(const struct node *node, const struct tail *tail, size_t count)
+/* Two numbers for each sample: in keep its mean and inverse deviation, in the scratch two sums. */
+static size_t two_a_sample(const struct node *node, const struct tail *tail, size_t count)
 {
     (void)node;
     (void)tail;
     return 2 * count;
 }
 
-static void layer_forward(const struct op_pass *pass)
+static struct layer_norm layer_norm_of(const struct op_pass *pass)
 {
-    const size_t values = shape_size(pass->node->in), count = pass->count;
-    const float *x = pass->x[0], *weight = pass->weights + pass->node->at.weight;
-    float *normal = pass->keep, *inverse = pass->keep + values * count;
-    float *mean = pass->scratch, *variance = pass->scratch + count;
+    const struct node *node = pass->node;
 
-    memset(mean, 0, 2 * count * sizeof *mean);
-    for (size_t j = 0; j < values; j++) {
-        for (size_t i = 0; i < count; i++)
-            mean[i] += x[j * count + i] / (float)values;
-    }
-    for (size_t j = 0; j < values; j++) {
-        for (size_t i = 0; i < count; i++) {
-            const float distance = x[j * count + i] - mean[i];
-
-            normal[j * count + i] = distance;
-            variance[i] += distance * distance;
-        }
-    }
-    for (size_t i = 0; i < count; i++)
-        inverse[i] = inverse_deviation((double)variance[i] / (double)values);
-    for (size_t j = 0; j < values; j++) {
-        const float shift = shift_at(pass, j);
-
-        for (size_t i = 0; i < count; i++) {
-            normal[j * count + i] *= inverse[i];
-            pass->y[j * count + i] = normal[j * count + i] * weight[j] + shift;
-        }
-    }
-    tail_forward(&pass->tail, pass->y, values * count);
+    return (struct layer_norm){.values = shape_size(node->in),
+                               .count = pass->count,
+                               .x = pass->x[0],
+                               .weight = pass->weights + node->at.weight,
+                               .bias = node->layer.no_bias ? NULL : pass->weights + node->at.bias,
+                               .mean = pass->keep,
+                               .inverse = pass->keep + pass->count,
+                               .y = pass->y,
+                               .dy = pass->dy,
+                               .dx = pass->dx[0],
+                               .sums = pass->scratch};
 }
 
-/* dx = (g - mean g - normal mean (g normal)) / deviation, with g = dy weight. */
-static void layer_dx(const struct op_pass *pass)
+static void layer_forward(const struct op_pass *pass)
 {
-    const size_t values = shape_size(pass->node->in), count = pass->count;
-    const float *normal = pass->keep, *inverse = pass->keep + values * count;
-    const float *weight = pass->weights + pass->node->at.weight;
-    float *mean = pass->scratch, *moment = pass->scratch + count;
+    const struct layer_norm job = layer_norm_of(pass);
 
-    memset(mean, 0, 2 * count * sizeof *mean);
-    for (size_t j = 0; j < values; j++) {
-        for (size_t i = 0; i < count; i++) {
-            const float g = pass->dy[j * count + i] * weight[j] / (float)values;
-
-            mean[i] += g;
-            moment[i] += g * normal[j * count + i];
-        }
-    }
-    for (size_t j = 0; j < values; j++) {
-        for (size_t i = 0; i < count; i++)
-            pass->dx[0][j * count + i] = inverse[i] * (pass->dy[j * count + i] * weight[j] -
-                                                       mean[i] - normal[j * count + i] * moment[i]);
-    }
+    norms_best()->layer_forward(&job);
+    tail_forward(&pass->tail, pass->y, job.values * job.count);
 }
 
 static bool layer_backward(const struct op_pass *pass)
 {
-    const struct places *at = &pass->node->at;
-    const size_t values = shape_size(pass->node->in), count = pass->count;
-    const size_t trained = pass->node->layer.no_bias ? values : 2 * values;
+    const struct node *node = pass->node;
+    struct layer_norm job = layer_norm_of(pass);
 
-    tail_backward(&pass->tail, pass->y, pass->dy, values * count);
-    if (pass->dx[0] != NULL)
-        layer_dx(pass);
-    if (pass->node->frozen)
-        return true;
-    for (size_t j = 0; j < values; j++)
-        pass->grad[at->weight + j] = dot(pass->dy + j * count, pass->keep + j * count, count);
-    if (trained > values)
-        sum_rows(pass->grad + at->bias, pass->dy, values, count);
-    return kernels_best()->magnitude(pass->grad + at->weight, trained) < INFINITY_BITS;
+    if (!node->frozen) {
+        job.weight_gradient = pass->grad + node->at.weight;
+        job.bias_gradient = node->layer.no_bias ? NULL : pass->grad + node->at.bias;
+    }
+    tail_backward(&pass->tail, pass->y, pass->dy, job.values * job.count);
+    norms_best()->layer_backward(&job);
+    return node->frozen ||
+           nn_all_finite(job.weight_gradient, node->layer.no_bias ? job.values : 2 * job.values);
 }
 
-const struct op op_layer_norm = {.keep = layer_keep,
-                                 .scratch = layer_scratch,
+const struct op op_layer_norm = {.reads = OP_READS_X,
+                                 .keep = two_a_sample,
+                                 .scratch = two_a_sample,
                                  .forward = layer_forward,
                                  .backward = layer_backward};

@@ -55,3 +55,10 @@ void split(const struct op_pass *pass, size_t count, size_t cost, split_fn *fn, 
 {
     split_into(pass, count, split_width(pass, cost), fn, arg);
 }
+
+void split_outputs(const struct op_pass *pass, split_fn *fn)
+{
+    const size_t count = shape_size(pass->node->out) * pass->count;
+
+    split(pass, count, count * COST_OF_VALUE, fn, pass);
+}

@@ -30,7 +30,10 @@ size_t split_width(const struct op_pass *pass, size_t cost);
 /* Calls fn for parts that cover the items 0 ... count - 1, which cost `cost` in all. */
 void split(const struct op_pass *pass, size_t count, size_t cost, split_fn *fn, const void *arg);
 
-/* The same in up to so many parts, which must be 1 if the pass has no threads. */
+/* The same for the floats of the pass's output. */
+void split_outputs(const struct op_pass *pass, split_fn *fn);
+
+/* As split, in up to so many parts, which must be 1 if the pass has no threads. */
 void split_into(const struct op_pass *pass, size_t count, size_t parts, split_fn *fn,
                 const void *arg);
 

@@ -1,0 +1,189 @@
+/* SPDX-License-Identifier: MIT */
+/* The loops of `struct pools`. */
+#include "pools.h"
+
+#include "../base/sizes.h"
+#include "lanes.h"
+
+#include <math.h>
+
+/* The part of a window that is inside the image. */
+struct window {
+    size_t output, input; /* where the samples of the output and of the first tap begin */
+    size_t rows, cols;
+    size_t row, col;       /* strides of the input */
+    int32_t place, places; /* the first tap's number in the whole window; taps in a row of that */
+    float share;           /* of each tap in a mean */
+};
+
+/* Does `count` samples, at most VEC. */
+typedef void window_fn(const struct pooling *job, struct window w, size_t count);
+
+/* In coordinates that count the padding. */
+INLINE struct range clip(const struct nn_layer *l, int axis, size_t output, size_t size)
+{
+    const size_t first = output * l->stride[axis];
+
+    return (struct range){size_max(first, l->pad[axis]),
+                          size_min(first + l->kernel[axis], size + l->pad[axis])};
+}
+
+/* Does `windows` of one shape, whose inputs are `step` floats apart. */
+HOT void run_windows(const struct pooling *job, struct window w, size_t windows, size_t step,
+                     window_fn *fn)
+{
+    for (size_t i = 0; i < windows; i++, w.input += step, w.output += job->count) {
+        struct window part = w;
+        size_t left = job->count;
+
+        for (; left >= VEC; left -= VEC, part.output += VEC, part.input += VEC)
+            fn(job, part, VEC);
+        if (left == VEC / 2)
+            fn(job, part, VEC / 2);
+        else if (left > 0)
+            fn(job, part, left);
+    }
+}
+
+INLINE bool is_square(struct window w, size_t side)
+{
+    return w.rows == side && w.cols == side && (size_t)w.places == side;
+}
+
+INLINE struct window as_square(struct window w, size_t side)
+{
+    return (struct window){w.output, w.input, side, side, w.row, w.col, 0, (int32_t)side, w.share};
+}
+
+HOT void walk_row(const struct pooling *job, const struct nn_layer *l, struct window row,
+                  window_fn *fn)
+{
+    const size_t count = job->count, step = l->stride[1] * count;
+
+    for (size_t j = 0, windows; j < job->out.width; j += windows) {
+        const struct range x = clip(l, 1, j, job->in.width);
+        struct window w = row;
+
+        w.cols = x.end - x.first;
+        w.output += j * count;
+        w.input += (x.first - l->pad[1]) * count;
+        w.place += (int32_t)(x.first - j * l->stride[1]);
+        /* From the first window of full width on, all have it that end within the image. */
+        windows =
+            w.cols < l->kernel[1] ? 1 : (job->in.width + l->pad[1] - x.end) / l->stride[1] + 1;
+        /* The loops over the usual windows are unrolled. */
+        if (is_square(w, 3) && w.place == 0)
+            run_windows(job, as_square(w, 3), windows, step, fn);
+        else if (is_square(w, 2) && w.place == 0)
+            run_windows(job, as_square(w, 2), windows, step, fn);
+        else
+            run_windows(job, w, windows, step, fn);
+    }
+}
+
+HOT void walk(const struct pooling *given, window_fn *fn, bool is_backward)
+{
+    const struct pooling job = *given;
+    const struct nn_layer *l = job.layer;
+    struct window w = {.row = job.in.width * job.count,
+                       .col = job.count,
+                       .places = (int32_t)l->kernel[1],
+                       .share = (float)(1.0 / ((double)l->kernel[0] * l->kernel[1]))};
+
+    for (size_t c = 0; c < job.in.channels; c++) {
+        const size_t top = c * job.in.height;
+
+        if (is_backward)
+            memset(job.to + top * w.row, 0, job.in.height * w.row * sizeof *job.to);
+        for (size_t i = 0; i < job.out.height; i++) {
+            const struct range y = clip(l, 0, i, job.in.height);
+
+            w.rows = y.end - y.first;
+            w.output = (c * job.out.height + i) * job.out.width * job.count;
+            w.input = (top + y.first - l->pad[0]) * w.row;
+            w.place = (int32_t)((y.first - i * l->stride[0]) * l->kernel[1]);
+            walk_row(&job, l, w, fn);
+        }
+    }
+}
+
+INLINE void add_to(float *to, vec value, size_t count)
+{
+    vec_store_part(to, vec_load_part(to, count) + value, count);
+}
+
+/* The first of equals stays; a NaN beats all. */
+HOT void take_largest(const struct pooling *job, struct window w, size_t count)
+{
+    vec best = vec_all(-INFINITY), chosen = vec_all(0.0f), first = vec_all((float)w.place);
+
+    for (size_t i = 0; i < w.rows; i++, first += (float)w.places) {
+        const float *x = job->from + w.input + i * w.row;
+        vec place = first;
+
+        for (size_t j = 0; j < w.cols; j++, place += 1.0f) {
+            const vec value = vec_load_part(x + j * w.col, count);
+
+            chosen = vec_select_larger(value, best, place, chosen);
+            best = vec_select_larger(value, best, value, best);
+        }
+    }
+    vec_store_part(job->to + w.output, best, count);
+    if (job->chosen != NULL)
+        vec_store_part(job->chosen + w.output, chosen, count);
+}
+
+HOT void give_back(const struct pooling *job, struct window w, size_t count)
+{
+    const vec dy = vec_load_part(job->from + w.output, count);
+    const vec chosen = vec_load_part(job->chosen + w.output, count);
+    vec first = vec_all((float)w.place);
+
+    for (size_t i = 0; i < w.rows; i++, first += (float)w.places) {
+        float *dx = job->to + w.input + i * w.row;
+        vec place = first;
+
+        for (size_t j = 0; j < w.cols; j++, place += 1.0f)
+            add_to(dx + j * w.col, vec_select(place == chosen, dy, vec_all(0.0f)), count);
+    }
+}
+
+HOT void add_shares(const struct pooling *job, struct window w, size_t count)
+{
+    const float *x = job->from + w.input;
+    vec sum = vec_all(0.0f);
+
+    for (size_t i = 0; i < w.rows; i++) {
+        for (size_t j = 0; j < w.cols; j++)
+            sum += w.share * vec_load_part(x + i * w.row + j * w.col, count);
+    }
+    vec_store_part(job->to + w.output, sum, count);
+}
+
+HOT void share_back(const struct pooling *job, struct window w, size_t count)
+{
+    const vec part = w.share * vec_load_part(job->from + w.output, count);
+
+    for (size_t i = 0; i < w.rows; i++) {
+        for (size_t j = 0; j < w.cols; j++)
+            add_to(job->to + w.input + i * w.row + j * w.col, part, count);
+    }
+}
+
+static void forward(const struct pooling *job)
+{
+    if (job->layer->kind == NN_MAX_POOL)
+        walk(job, take_largest, false);
+    else
+        walk(job, add_shares, false);
+}
+
+static void backward(const struct pooling *job)
+{
+    if (job->layer->kind == NN_MAX_POOL)
+        walk(job, give_back, true);
+    else
+        walk(job, share_back, true);
+}
+
+const struct pools FOR_ISA(pools) = {.forward = forward, .backward = backward};

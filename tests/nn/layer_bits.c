@@ -1,0 +1,231 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * The bits of the layers without products, and of the losses, for leaves that fill vectors in every
+ * way.  The expected hashes come from the scalar loops of release 0.8.0, whose stored runs must
+ * resume.  It needs no test library, so that it can be cross-compiled.
+ */
+#include "nn/parallel.h"
+#include "nn/src/ops/loss.h"
+
+#include <assert.h>
+#include <inttypes.h>
+#include <math.h>
+#include <stdio.h>
+#include <string.h>
+
+#define COUNT(array) (sizeof(array) / sizeof *(array))
+
+enum { SAMPLES_MAX = 70, THREADS = 3, CLASSES_MAX = 2100 };
+
+static const size_t leaves[] = {1, 2, 3, 4, 5, 8, 17, 32, SAMPLES_MAX};
+
+/* A batch norm comes first, so that the layers have to give the gradient by their input. */
+static const struct example {
+    const char *input, *layers;
+    uint64_t hash;
+} examples[] = {
+    {"[1101]", "{'dropout':0.3}", 0x101a7bc6e3933b21},
+    {"[37]", "{'dropout':0.9},{'dropout':0.01}", 0x4cda3f920d02391b},
+    {"[83]", "'gelu','layer_norm','tanh','layer_norm','silu'", 0x4dcc300539e1ab7c},
+    {"[3,9,11]", "'layer_norm','sigmoid','batch_norm','leaky_relu'", 0xe1b67ad1df0474e3},
+    {"[2100]", "'softmax','batch_norm'", 0x8dd1086d9977d863},
+    {"[3]", "'softmax',{'normalize':{'mean':[0.1,0.2,0.3],'deviation':[0.7,1.3,0.2]}}",
+     0xe85679f7a4d1a6a3},
+    {"[19,3,3]", "{'tanh':true,'name':'a'},'batch_norm',{'add':'a'},'relu',{'add':'a'},'tanh'",
+     0x462e4fb7739d6a1d},
+    {"[19,9,8]", "'relu',{'max_pool':3,'stride':2,'pad':1}", 0x2e44e3d2301aac5b},
+    {"[9,7,13]", "'silu',{'max_pool':2},{'max_pool':[2,3],'stride':1,'pad':[0,1]}",
+     0xcc751066c5b87b82},
+    {"[10,6,9]", "{'avg_pool':3,'stride':1,'pad':1},{'avg_pool':2,'stride':[1,3],'pad':1}",
+     0x0e6d0383b560666d},
+    {"[17,5,2]", "{'avg_pool':5,'stride':1,'pad':2},'global_pool'", 0xf63a24d4e7f6adf5},
+};
+
+/* By enum nn_loss_kind. */
+static const uint64_t loss_hashes[NN_LOSSES] = {0x6fec22309af672d6, 0xd3e61b2aeb5af5dc,
+                                                0xfdf217b333a8308b, 0xd3f660d778de2268};
+
+static void fold(uint64_t *hash, const void *bytes, size_t len)
+{
+    const uint64_t both[] = {*hash, nn_hash64(bytes, len)};
+
+    *hash = nn_hash64(both, sizeof both);
+}
+
+/* From -scale to scale, with many equal values. */
+static float *draw(size_t count, float scale, uint64_t seed)
+{
+    float *x = nn_floats(count);
+    uint32_t words[4];
+
+    assert(x != NULL);
+    for (size_t i = 0; i < count; i++) {
+        if (i % 4 == 0)
+            nn_philox(seed, i, 0, words);
+        x[i] = (float)((int)(words[i % 4] % 201) - 100) / 100.0f * scale;
+    }
+    return x;
+}
+
+/* ---------- layers ---------- */
+
+static uint32_t available(void *context)
+{
+    (void)context;
+    return THREADS;
+}
+
+static void run_backwards(void *context, uint32_t parts, nn_part_fn *fn, void *arg)
+{
+    (void)context;
+    while (parts-- > 0)
+        fn(arg, parts, parts % THREADS);
+}
+
+static struct nn_model *open_model(const struct example *example)
+{
+    struct nn_model *model = NULL;
+    struct nn_error error;
+    char json[1024];
+
+    snprintf(json, sizeof json, "{'input':%s,'layers':['batch_norm',%s],'loss':'mse'}",
+             example->input, example->layers);
+    for (char *quote = strchr(json, '\''); quote != NULL; quote = strchr(quote, '\''))
+        *quote = '"';
+    if (nn_model_open(&model, json, strlen(json), &error) < 0)
+        fprintf(stderr, "%s: %s\n", json, error.text);
+    assert(model != NULL);
+    return model;
+}
+
+static void fold_leaf(uint64_t *hash, const struct nn_model *model, struct nn_scratch *scratch,
+                      size_t samples)
+{
+    const size_t parameters = nn_model_parameters(model);
+    const size_t outputs = nn_model_outputs(model) * samples;
+    float *weights = draw(parameters, 0.9f, 1), *grad = nn_floats(parameters);
+    float *x = draw(nn_model_inputs(model) * samples, 3.0f, 2), *targets = draw(outputs, 1.0f, 3);
+    uint64_t ids[SAMPLES_MAX];
+    const struct nn_batch batch = {.x = x,
+                                   .targets = targets,
+                                   .count = samples,
+                                   .ids = samples == 5 ? NULL : ids,
+                                   .seed = 0x123456789,
+                                   .step = 7};
+    struct nn_result result;
+
+    for (size_t i = 0; i < parameters; i++)
+        weights[i] += 1.0f; /* variances are among them */
+    for (size_t i = 0; i < samples; i++)
+        ids[i] = (i + 1) * 0x10000007b;
+    const int err = nn_gradient(scratch, weights, &batch, grad, &result);
+
+    assert(err == 0 && result.finite);
+    fold(hash, grad, parameters * sizeof *grad);
+    fold(hash, &result.loss, sizeof result.loss);
+    fold(hash, nn_infer(scratch, weights, &batch), outputs * sizeof *x);
+    nn_floats_free(weights);
+    nn_floats_free(grad);
+    nn_floats_free(x);
+    nn_floats_free(targets);
+}
+
+static uint64_t hash_layers(const struct example *example, bool has_threads)
+{
+    const struct nn_pool_config config = {THREADS, available, run_backwards, NULL};
+    struct nn_model *model = open_model(example);
+    struct nn_scratch *scratch;
+    struct nn_pool *pool;
+    uint64_t hash = 0;
+    const int err = nn_scratch_open(&scratch, model, SAMPLES_MAX) |
+                    nn_pool_open(&pool, model, SAMPLES_MAX, &config);
+
+    assert(err == 0);
+    if (has_threads)
+        nn_scratch_use_pool(scratch, pool);
+    for (size_t i = 0; i < COUNT(leaves); i++)
+        fold_leaf(&hash, model, scratch, leaves[i]);
+    nn_scratch_free(scratch);
+    nn_pool_free(pool);
+    nn_model_free(model);
+    return hash;
+}
+
+/* ---------- losses ---------- */
+
+static void fold_loss(uint64_t *hash, struct nn_loss loss, const struct loss_input *input)
+{
+    struct nn_result result;
+
+    loss_gradient(&loss, input, &result);
+    const uint64_t counts[] = {result.correct, result.finite};
+
+    fold(hash, counts, sizeof counts);
+    if (!result.finite)
+        return;
+    fold(hash, input->delta, input->classes * input->count * sizeof *input->delta);
+    fold(hash, &result.loss, sizeof result.loss);
+}
+
+static void fold_variants(uint64_t *hash, enum nn_loss_kind kind, size_t classes, size_t count)
+{
+    static const float not_finite[] = {NAN, INFINITY, -INFINITY};
+    const size_t floats = classes * count;
+    float *output = draw(floats, count % 2 ? 120.0f : 3.0f, 4), *targets = draw(floats, 1.0f, 5);
+    float *weights = draw(CLASSES_MAX, 2.0f, 6), *delta = nn_floats(floats);
+    uint32_t labels[SAMPLES_MAX] = {0};
+    struct loss_input input = {output, labels, NULL, NULL, count, classes, delta};
+
+    /* Half of the labels are the first of the largest outputs. */
+    for (size_t i = 0; i < count; i++) {
+        for (uint32_t j = 0; j < classes; j++)
+            labels[i] = output[j * count + i] > output[labels[i] * count + i] ? j : labels[i];
+        labels[i] = (uint32_t)((labels[i] + i % 2) % classes);
+    }
+    fold_loss(hash, (struct nn_loss){kind, 0.0}, &input);
+    input.class_weights = weights;
+    fold_loss(hash, (struct nn_loss){kind, 0.1}, &input);
+    input.class_weights = classes == 1 ? weights : NULL;
+    input.targets = kind == NN_CROSS_ENTROPY ? NULL : targets;
+    fold_loss(hash, (struct nn_loss){kind, 0.3}, &input);
+    output[floats / 2] = not_finite[count % COUNT(not_finite)];
+    fold_loss(hash, (struct nn_loss){kind, 0.0}, &input);
+    nn_floats_free(output);
+    nn_floats_free(targets);
+    nn_floats_free(weights);
+    nn_floats_free(delta);
+}
+
+static uint64_t hash_loss(enum nn_loss_kind kind)
+{
+    uint64_t hash = 0;
+
+    for (size_t i = 0; i < COUNT(leaves); i++) {
+        fold_variants(&hash, kind, 1, leaves[i]);
+        fold_variants(&hash, kind, 10, leaves[i]);
+        fold_variants(&hash, kind, CLASSES_MAX / leaves[i] + (i > 0 ? 41 : 0), leaves[i]);
+    }
+    return hash;
+}
+
+static bool is_wrong(const char *name, uint64_t got, uint64_t expected)
+{
+    if (got != expected)
+        printf("%s: 0x%016" PRIx64 ", not 0x%016" PRIx64 "\n", name, got, expected);
+    return got != expected;
+}
+
+int main(void)
+{
+    size_t wrong = 0;
+
+    nn_thread_init();
+    for (const struct example *e = examples; e < examples + COUNT(examples); e++) {
+        wrong += is_wrong(e->layers, hash_layers(e, false), e->hash) ||
+                 is_wrong(e->layers, hash_layers(e, true), e->hash);
+    }
+    for (int kind = 0; kind < NN_LOSSES; kind++)
+        wrong += is_wrong("a loss", hash_loss((enum nn_loss_kind)kind), loss_hashes[kind]);
+    printf("%s: %zu wrong\n", nn_isa(), wrong);
+    return wrong > 0;
+}
