@@ -1,15 +1,19 @@
 /* SPDX-License-Identifier: MIT */
 /*
- * nn-layer-bench layer|optimizer|leaf MODEL_JSON SAMPLES: the measurements of layers.py.
+ * nn-layer-bench MODE MODEL_JSON SAMPLES: the measurements of layers.py and layer_peers.py.
  *
  * `layer` times the model's first step, forward and backward, and `optimizer` a step of Adam.  Both
  * print a line for each round: seconds, and the core's peak FLOP/s measured just before.  `leaf`
  * computes one gradient, for a cache simulator.
+ *
+ * `train` and `infer` time the last step but one, with and without the backward pass, and `loss`
+ * times the loss with its gradient.  They print the seconds of a call in the fastest round.
  */
 #define _POSIX_C_SOURCE 200809L
 
 #include "nn/parallel.h"
 #include "nn/src/model/model.h"
+#include "nn/src/ops/loss.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,6 +21,8 @@
 #include <time.h>
 
 enum { ROUNDS = 15, PEAK_LOOPS = 500000, SAMPLES_MAX = 256 };
+
+static const double round_seconds = 0.001;
 
 static double cpu_seconds(void)
 {
@@ -68,26 +74,36 @@ static float *filled(size_t count)
     return x;
 }
 
-static void time_rounds(const struct nn_model *model, size_t samples, bool optimizes)
+static struct op_pass pass_of(const struct nn_model *model, size_t idx, size_t samples)
 {
-    const struct plan_step *step = &model->plan.steps[0];
+    static struct nn_batch batch;
+    const struct plan_step *step = &model->plan.steps[idx];
     const struct op *op = step->op;
-    const size_t in = model->inputs * samples, out = shape_size(step->out) * samples;
-    float *weights = filled(model->parameters), *state = filled(2 * model->parameters);
-    const struct op_pass pass = {
+    const size_t in = shape_size(step->node->in) * samples, out = shape_size(step->out) * samples;
+    const bool joins = step->input[1] != NODE_NONE;
+
+    return (struct op_pass){
         .node = step->node,
         .tail = step->tail,
         .count = samples,
+        .batch = &batch,
         .training = true,
-        .weights = weights,
-        .x = {filled(in)},
+        .weights = filled(model->parameters),
+        .x = {filled(in), joins ? filled(in) : NULL},
         .y = filled(out),
         .keep = filled(op->keep ? op->keep(step->node, &step->tail, samples) : 0),
         .scratch = filled(op->scratch ? op->scratch(step->node, &step->tail, samples) : 0),
         .workspace = filled(plan_workspace(&model->plan, samples)),
         .grad = filled(model->parameters),
         .dy = filled(out),
-        .dx = {filled(in)}};
+        .dx = {filled(in), joins ? filled(in) : NULL}};
+}
+
+static void time_rounds(const struct nn_model *model, size_t samples, bool optimizes)
+{
+    const struct op *op = model->plan.steps[0].op;
+    const struct op_pass pass = pass_of(model, 0, samples);
+    float *weights = filled(model->parameters), *state = filled(2 * model->parameters);
 
     for (uint64_t round = 1; round <= ROUNDS; round++) {
         const double peak = peak_flops(), start = cpu_seconds();
@@ -101,6 +117,43 @@ static void time_rounds(const struct nn_model *model, size_t samples, bool optim
         }
         printf("%g %g\n", cpu_seconds() - start, peak);
     }
+}
+
+static void time_calls(const struct nn_model *model, size_t samples, const char *mode)
+{
+    static const uint32_t labels[SAMPLES_MAX];
+    const bool is_loss = strcmp(mode, "loss") == 0;
+    const size_t idx = model->plan.count - (is_loss ? 1 : 2);
+    const struct op *op = model->plan.steps[idx].op;
+    struct op_pass pass = pass_of(model, idx, samples);
+    const struct loss_input input = {
+        .output = pass.y,
+        .labels = labels,
+        .targets = model->graph.loss.kind == NN_CROSS_ENTROPY ? NULL : pass.dy,
+        .count = samples,
+        .classes = model->outputs,
+        .delta = filled(model->outputs * samples)};
+    struct nn_result result;
+    double least = 1e9;
+
+    pass.training = strcmp(mode, "train") == 0;
+    for (size_t round = 0, calls = 1; round < ROUNDS; round++) {
+        const double start = cpu_seconds();
+
+        for (size_t i = 0; i < calls; i++) {
+            if (is_loss)
+                loss_gradient(&model->graph.loss, &input, &result);
+            else
+                op->forward(&pass);
+            if (pass.training)
+                op->backward(&pass);
+        }
+        const double seconds = (cpu_seconds() - start) / (double)calls;
+
+        least = seconds < least ? seconds : least;
+        calls = 1 + (size_t)(round_seconds / least);
+    }
+    printf("%g\n", least);
 }
 
 static int run_leaf(const struct nn_model *model, size_t samples)
@@ -119,7 +172,7 @@ static int run_leaf(const struct nn_model *model, size_t samples)
 
 int main(int argc, char **argv)
 {
-    struct nn_error error = {.text = "usage: layer|optimizer|leaf MODEL_JSON SAMPLES (1 to 256)"};
+    struct nn_error error = {.text = "usage: MODE MODEL_JSON SAMPLES (1 to 256)"};
     const size_t samples = argc == 4 ? strtoul(argv[3], NULL, 10) : 0;
     struct nn_model *model;
 
@@ -131,6 +184,9 @@ int main(int argc, char **argv)
     nn_thread_init();
     if (strcmp(argv[1], "leaf") == 0)
         return run_leaf(model, samples);
-    time_rounds(model, samples, strcmp(argv[1], "optimizer") == 0);
+    if (strcmp(argv[1], "layer") == 0 || strcmp(argv[1], "optimizer") == 0)
+        time_rounds(model, samples, strcmp(argv[1], "optimizer") == 0);
+    else
+        time_calls(model, samples, argv[1]);
     return 0;
 }
