@@ -61,6 +61,11 @@ struct rdt_addr rdt_thread_local(const struct rdt_thread *t)
     return rdt_uring_local(t->driver);
 }
 
+int rdt_thread_wake_fd(const struct rdt_thread *t)
+{
+    return rdt_uring_wake_fd(t->driver);
+}
+
 struct rdt_uring *thread_driver(struct rdt_thread *t)
 {
     return t->driver;

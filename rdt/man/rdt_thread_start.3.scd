@@ -19,6 +19,7 @@ struct rdt_addr rdt_thread_local(const struct rdt_thread *t);
 struct rdt_endpoint *rdt_thread_lock(struct rdt_thread *t);
 void rdt_thread_unlock(struct rdt_thread *t);
 void rdt_thread_wake(struct rdt_thread *t);
+int rdt_thread_wake_fd(const struct rdt_thread *t);
 void rdt_thread_notify(struct rdt_thread *t);
 int rdt_thread_wait(struct rdt_thread *t, uint64_t until_ns);
 ```
@@ -40,6 +41,8 @@ Other threads use the endpoint between *rdt_thread_lock*() and
 iteration, *rdt_thread_wait*() waits as on a condition variable, and
 *rdt_thread_notify*() wakes all waiters. *rdt_thread_now*() and
 *rdt_thread_local*() give the time and the bound address.
+*rdt_thread_wake_fd*() gives the driver's *rdt_uring_wake_fd*(3), and _step_
+runs after each write to it.
 
 *rdt_thread_stop*() waits up to _linger_ns_ for connections to finish closing,
 then frees everything. Call it without the lock. *rdt_interrupt_raise*(3) ends

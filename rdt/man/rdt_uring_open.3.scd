@@ -38,6 +38,7 @@ void rdt_uring_adapt(struct rdt_uring *u,
         const struct rdt_endpoint *ep);
 int rdt_uring_wait(struct rdt_uring *u, uint64_t until_ns);
 void rdt_uring_wake(struct rdt_uring *u);
+int rdt_uring_wake_fd(const struct rdt_uring *u);
 int rdt_uring_watch(struct rdt_uring *u, int fd);
 void rdt_uring_stats(const struct rdt_uring *u,
         struct rdt_uring_stats *out);
@@ -68,6 +69,8 @@ least every fifth of the peer's _dead_ns_. *rdt_uring_is_due*() tells whether a
 turn would find work. A sleep also ends on *rdt_uring_wake*(), which is safe in
 any thread or signal handler, and when one of up to 8 descriptors given to
 *rdt_uring_watch*() is readable. Keep those open until the driver is freed.
+*rdt_uring_wake_fd*() gives the eventfd that *rdt_uring_wake*() adds to, so that
+a different process with a copy can end a sleep too. Do not read or close it.
 
 A turn moves as much as the buffers hold, or about _batch_bytes_ in each
 direction. 128 KiB keeps the data in the cache, and suits a loop that does

@@ -399,6 +399,11 @@ void rdt_uring_wake(struct rdt_uring *u)
     errno = saved;
 }
 
+int rdt_uring_wake_fd(const struct rdt_uring *u)
+{
+    return u->wake_fd;
+}
+
 int rdt_uring_watch(struct rdt_uring *u, int fd)
 {
     const uint32_t own_count =

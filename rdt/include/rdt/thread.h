@@ -64,6 +64,9 @@ RDT_API void rdt_thread_stop(struct rdt_thread *t, uint64_t linger_ns);
 RDT_API uint64_t rdt_thread_now(const struct rdt_thread *t);
 RDT_API struct rdt_addr rdt_thread_local(const struct rdt_thread *t);
 
+/* rdt_uring_wake_fd of the thread's driver.  It needs no lock, and `step` follows each write. */
+RDT_API int rdt_thread_wake_fd(const struct rdt_thread *t);
+
 /* Not recursive, so not for use in `step`. */
 RDT_API struct rdt_endpoint *rdt_thread_lock(struct rdt_thread *t);
 RDT_API void rdt_thread_unlock(struct rdt_thread *t);

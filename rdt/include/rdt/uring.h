@@ -179,6 +179,10 @@ RDT_API int rdt_uring_wait(struct rdt_uring *u, uint64_t until_ns);
  * handler). */
 RDT_API void rdt_uring_wake(struct rdt_uring *u);
 
+/* The eventfd that rdt_uring_wake adds to.  A different process that is given a copy can wake the
+ * loop in the same way.  It belongs to the driver, and only the driver may read it. */
+RDT_API int rdt_uring_wake_fd(const struct rdt_uring *u);
+
 /* Also ends a sleep when fd, such as an eventfd or a signalfd, becomes readable.  RDT_ELIMIT: 8
  * descriptors are watched already.  RDT_ESYS: it cannot be polled, like a regular file. */
 RDT_API int rdt_uring_watch(struct rdt_uring *u, int fd);
