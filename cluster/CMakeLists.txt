@@ -12,6 +12,7 @@ add_library(collective STATIC collective/buffers.c collective/codec.c collective
   collective/layout.c collective/operation.c collective/ownership.c collective/packed.c
   collective/packer.c collective/padding.c collective/placement.c
   collective/route.c collective/rotated.c
+  collective/shared_queues.c
   collective/subtrees.c collective/terms.c collective/traffic.c collective/tree.c)
 set_target_properties(collective PROPERTIES POSITION_INDEPENDENT_CODE ON C_VISIBILITY_PRESET hidden)
 # Fused multiply-adds would change the bits; trapping math would keep the loops scalar.
@@ -23,8 +24,8 @@ target_link_libraries(collective PRIVATE gradwire_options m)
 # collective/cpu_features.c explains this.
 target_link_options(collective INTERFACE LINKER:--wrap=__cpu_indicator_init)
 
-add_library(peer_group STATIC group/candidates.c group/hello.c group/packing.c group/peers.c
-  group/relay.c group/trial.c group/window.c group/zones.c)
+add_library(peer_group STATIC group/candidates.c group/hello.c group/neighbours.c group/packing.c
+  group/peers.c group/relay.c group/trial.c group/window.c group/zones.c)
 set_target_properties(peer_group PROPERTIES POSITION_INDEPENDENT_CODE ON C_VISIBILITY_PRESET hidden)
 target_include_directories(peer_group PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(peer_group PUBLIC collective rdt PRIVATE gradwire_options)
@@ -75,6 +76,7 @@ add_library(cluster STATIC
   util/usage.c
   runtime/pieces.c
   runtime/recorder.c
+  runtime/shared_memory.c
   schedule/schedule.c
   runtime/event.c
   runtime/step.c

@@ -7,6 +7,7 @@
 #include <cluster/runtime/impair.h>
 #include <cluster/runtime/memory_watch.h>
 #include <cluster/runtime/process.h>
+#include <cluster/runtime/shared_memory.h>
 #include <cluster/util/budget.h>
 #include <cluster/util/options.h>
 #include <cluster/util/text.h>
@@ -468,6 +469,7 @@ static int run(struct node_config *node, struct host_config *host_config, char w
 
         invited_connect_tunnel(&local);
         sampler_start(worker, local);
+        host_equip_neighbours(host, &worker_peering(worker)->neighbours);
         disk_threads_set_wake(disk, wake, host);
         code = host_run(host, why);
         if (code == HOST_EXIT_FAILED && node->worker.stays) { /* as when messages fill the memory */
@@ -494,14 +496,18 @@ static int end_recording(struct recorder *recorder, int code, char why[WHY_MAX])
 }
 
 /* 0 or an exit code. */
-static int read_environment(struct worker_config *worker, bool has_key, char why[WHY_MAX])
+static int read_environment(struct worker_config *worker, struct host_config *host,
+                            char why[WHY_MAX])
 {
     const char *packing = getenv(PACKING_VARIABLE), *zone = getenv(ZONE_VARIABLE);
+    const char *sharing = getenv(SHARED_MEMORY_VARIABLE);
 
-    if (!packing_parse(&worker->packing, packing, has_key))
+    if (!packing_parse(&worker->packing, packing, host->key != NULL))
         text_format(why, WHY_MAX, PACKING_INVALID, packing);
     else if (!zone_name_parse(zone, &worker->zone))
         text_format(why, WHY_MAX, ZONE_INVALID, zone);
+    else if (!shared_memory_parse(&host->may_share_memory, sharing))
+        text_format(why, WHY_MAX, SHARED_MEMORY_INVALID, sharing);
     else
         return 0;
     return EXIT_BAD_USAGE;
@@ -578,7 +584,7 @@ int main(int argc, char **argv)
     if (code == 0)
         code = configure_blocks(&args, &node, why);
     if (code == 0)
-        code = read_environment(&node.worker, host.key != NULL, why);
+        code = read_environment(&node.worker, &host, why);
     if (code == 0 && node.offers && state_dir_open(node.offers, why, sizeof why) < 0)
         code = WORKER_NOT_STARTED;
     if (code == 0 && recorder_open(&host.recorder, args.trace, args.pcap, why, sizeof why) < 0)

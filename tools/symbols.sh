@@ -69,10 +69,11 @@ row "rdt/trace" never "$network|$clock|$thread|$process|$chance" rdt -path '*/tr
 row "nn" never "$network|$thread|$clock|$chance|rdt_.*" nn -path '*/src/*'
 row "cluster without host" never "$network|$clock|$thread|$chance" \
     cluster -not -name host.c.o -not -name process.c.o -not -name lookup.c.o \
-    -not -name thread_system.c.o -not -name tunnel.c.o -not -name memory_watch.c.o \
+    -not -name thread_system.c.o -not -name tunnel.c.o -not -name memory_watch.c.o -not -name shared_memory.c.o \
     -not -name job_key.c.o -not -name clock.c.o -not -name background.c.o -not -name python_child.c.o
 row "cluster's keys" never "$network|$clock|$thread" cluster -name job_key.c.o
 row "cluster's tunnel" never "$clock|$thread|$chance" cluster -name tunnel.c.o
+row "cluster's shared memory" never "$clock|$thread" cluster -name shared_memory.c.o
 row "cluster's watch of memory" never "$network|$chance" cluster -name memory_watch.c.o
 row "cluster's signals" never "$network|$thread|$chance" cluster -name process.c.o
 row "coordinator's step function" never "$pure" \

@@ -208,7 +208,7 @@ struct packer *packing_review(struct packing *packing, struct peers *peers)
 {
     struct deliveries joint = {0};
 
-    if (packing->mode == PACKING_OFF)
+    if (packing->mode == PACKING_OFF || (peers->count > 0 && peers_all_share_memory(peers)))
         return NULL;
     packing->packer.pads = packing->mode == PACKING_PADDED;
     if (peers->now_ns < packing->review_ns)

@@ -64,8 +64,8 @@ bool packing_parse(enum packing_mode *mode, const char *setting, bool has_key);
  * the bytes that are unacknowledged now. */
 void packing_on_deliveries(struct packing *packing, struct deliveries fresh, uint64_t backlog_len);
 
-/* Updates the packer and returns it for collective_set_packer, or NULL if packing is not allowed.
- * Call it often while collectives send. */
+/* Updates the packer and returns it for collective_set_packer, or NULL if packing is not allowed
+ * or all peers share memory.  Call it often while collectives send. */
 struct packer *packing_review(struct packing *packing, struct peers *peers);
 
 #endif

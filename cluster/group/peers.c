@@ -224,6 +224,14 @@ bool peers_are_settled(const struct peers *peers)
     return true;
 }
 
+bool peers_all_share_memory(const struct peers *peers)
+{
+    for (const struct peer *peer = peers->list; peer < peers->list + peers->count; peer++)
+        if (!peer->is_partner && !peer_shares_memory(peer))
+            return false;
+    return true;
+}
+
 struct peer *peers_by_id(struct peers *peers, uint32_t id)
 {
     for (uint32_t i = 0; i < peers->count; i++)

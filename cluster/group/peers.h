@@ -62,6 +62,7 @@ struct peer_link {
     uint32_t unacknowledged; /* messages to the peer or forwarded to it */
     bool has_carried;        /* there has been such a message */
     bool is_nat_checked;     /* for the user: it has told the transport if there is no NAT */
+    bool has_had_offer, shares_memory; /* neighbours.h */
     bool is_retiring, has_sent_retire, has_received_retire;
     /* The link that this one replaced, until it has closed.  A transport that keeps messages in
      * order holds those from PEERS_TAG_FAILURE on back while that one has any in flight. */
@@ -109,6 +110,11 @@ struct peer {
         double taken_bytes_per_s;
     } traffic;
 };
+
+static inline bool peer_shares_memory(const struct peer *peer)
+{
+    return peer->link && peer->link->state == LINK_OPEN && peer->link->shares_memory;
+}
 
 struct peers_message {
     struct rdt_conn conn;
@@ -183,6 +189,9 @@ void peers_redial(struct peers *peers);
 
 /* Whether every peer of the view has connected or has had its time to connect. */
 bool peers_are_settled(const struct peers *peers);
+
+/* Whether no peer of the view needs the network for collectives. */
+bool peers_all_share_memory(const struct peers *peers);
 
 /* NULL: there is none.  Of several peers with one address, one that is being dialled is preferred.
  */

@@ -11,15 +11,18 @@ enum { WINDOW_LEN_MIN = 16 << 20 }; /* whole buckets are sent while the backward
 
 static_assert((int)PEERING_CONNECTIONS_MAX <= PEERS_LINKS_MAX, "every connection has a link");
 
+enum { TAG_MEMORY = PEERS_TAG_USER + 1 };
+
 static const enum message_kind kinds[] = {
     [PEERS_TAG_HELLO] = MSG_PEER_HELLO,   [PEERS_TAG_READY] = MSG_PEER_READY,
     [PEERS_TAG_PROBE] = MSG_PEER_PROBE,   [PEERS_TAG_PROBED] = MSG_PEER_PROBED,
-    [PEERS_TAG_RETIRE] = MSG_PEER_RETIRE, [PEERS_TAG_USER] = MSG_CHUNK};
+    [PEERS_TAG_RETIRE] = MSG_PEER_RETIRE, [PEERS_TAG_USER] = MSG_CHUNK,
+    [TAG_MEMORY] = MSG_PEER_MEMORY};
 
 /* 0: peers do not send it. */
 static uint32_t tag_of(enum message_kind kind)
 {
-    uint32_t tag = PEERS_TAG_USER;
+    uint32_t tag = TAG_MEMORY;
 
     if (message_is_transfer(kind))
         return PEERS_TAG_USER;
@@ -67,6 +70,13 @@ void peering_init(struct peering *peering, struct uplink *uplink)
     peers->dials_max = (PEERING_CONNECTIONS_MAX - ROUTE_FULL_MAX) / 2;
     peers->window.min_len = WINDOW_LEN_MIN;
     peers->deadline_ns = UINT64_MAX;
+    peering->neighbours.peers = peers;
+    peering->neighbours.tag = TAG_MEMORY;
+}
+
+void peering_close(struct peering *peering)
+{
+    neighbours_close(&peering->neighbours);
 }
 
 /* The time, the node's id and its connection to the coordinator all change between calls. */
@@ -239,12 +249,15 @@ void peering_on_time(struct peering *peering)
         abort_broken_links(peering);
     for (struct rdt_addr addr; peers_next_dial(current(peering), &addr);)
         actions_add(peering->uplink->out, ACT_CONNECT)->peer = addr;
+    neighbours_offer(&peering->neighbours);
 }
 
 uint64_t peering_deadline(const struct peering *peering)
 {
     const bool watches = peering->uplink->ep && peering->peers.count > 0;
 
+    if (neighbours_are_due(&peering->neighbours))
+        return 0;
     return watches && peering->watch_ns < peering->peers.deadline_ns ? peering->watch_ns
                                                                      : peering->peers.deadline_ns;
 }
@@ -264,12 +277,19 @@ static void on_connected(struct peering *peering, const struct input *input)
         close_connection(peering->uplink, input->conn, false);
 }
 
-static bool on_message(struct peers *peers, struct peer_link *link, const struct input *input)
+static bool on_message(struct peering *peering, struct peer_link *link, const struct input *input)
 {
+    struct peers *peers = &peering->peers;
     const uint32_t tag = tag_of(input->head.kind);
     const bool has_joined = peers->self.id != 0;
     struct hello hello;
 
+    if (tag == TAG_MEMORY) {
+        if (peers_on_message(peers, link, tag) &&
+            !neighbours_on_message(&peering->neighbours, link, input->body, input->body_len))
+            peers_close_link(peers, link, false);
+        return false;
+    }
     if (tag > PEERS_TAG_HELLO)
         return peers_on_message(peers, link, tag);
     if (tag != PEERS_TAG_HELLO || !has_joined ||
@@ -298,6 +318,7 @@ bool peering_on_input(struct peering *peering, const struct input *input)
     if (input->kind == IN_CONNECTED) {
         on_connected(peering, input);
     } else if (link && input->kind == IN_CLOSED) {
+        neighbours_on_closed(&peering->neighbours, link);
         const struct peer_link closed = peers_on_closed(peers, link);
 
         if (closed.is_lost && closed.peer && !closed.peer->is_partner)
@@ -310,7 +331,31 @@ bool peering_on_input(struct peering *peering, const struct input *input)
         peers_on_moved(link, &input->peer);
     } else if (link) {
         check_for_nat(peering, link);
-        return on_message(peers, link, input);
+        return on_message(peering, link, input);
+    }
+    return false;
+}
+
+bool peering_next_shared(struct peering *peering, struct input *out)
+{
+    struct peers *peers = current(peering);
+
+    for (struct neighbour_message message; neighbours_next(&peering->neighbours, &message);) {
+        if (!message.bytes || message.header.tag != MSG_CHUNK) {
+            peers_close_link(peers, message.link, false);
+            continue;
+        }
+        *out = (struct input){.kind = IN_MESSAGE,
+                              .conn = message.link->conn,
+                              .head = {.kind = MSG_CHUNK,
+                                       .run_id = message.header.run_id,
+                                       .view = message.header.view,
+                                       .body_len = message.header.len,
+                                       .chunk.receiver_id = peers->self.id},
+                              .body = message.bytes,
+                              .body_len = message.header.len,
+                              .ep = peering->uplink->ep};
+        return true;
     }
     return false;
 }
@@ -351,9 +396,22 @@ uint8_t *peering_message(void *context, uint32_t rank, size_t len)
     return peer ? peers_send(peers, peer, PEERS_TAG_USER, len) : NULL;
 }
 
+uint8_t *peering_collective_message(void *context, uint32_t rank, size_t len)
+{
+    struct peering *peering = context;
+    const struct uplink *uplink = peering->uplink;
+    const struct shared_header header = {(uint32_t)len, MSG_CHUNK, uplink->run_id, uplink->view};
+    struct peer *peer = peers_by_rank(current(peering), rank);
+    uint8_t *bytes = peer ? neighbours_send(&peering->neighbours, peer, header) : NULL;
+
+    return bytes ? bytes : peering_message(peering, rank, len);
+}
+
 bool peering_has_capacity(void *context)
 {
-    return peers_has_capacity(current(context));
+    struct peering *peering = context;
+
+    return peers_has_capacity(current(peering)) && neighbours_have_capacity(&peering->neighbours);
 }
 
 struct packer *peering_packer(struct peering *peering)

@@ -5,6 +5,7 @@
 /* Runs the peer layer (cluster/group) on a node's inputs and actions.  The coordinator is its hub.
  */
 
+#include <cluster/group/neighbours.h>
 #include <cluster/group/packing.h>
 #include <cluster/group/peers.h>
 #include <cluster/group/zones.h>
@@ -16,6 +17,7 @@ enum { PEERING_CONNECTIONS_MAX = 4 * ROUTE_FULL_MAX + 32 }; /* of a node, of all
 struct peering {
     struct uplink *uplink;
     struct peers peers;
+    struct neighbours neighbours;
     struct packing packing;
     struct zone_name zone; /* it is sent with the addresses */
     struct rdt_addr bound; /* of the socket; port 0: there is none */
@@ -26,6 +28,7 @@ struct peering {
 
 /* On zeroed memory. */
 void peering_init(struct peering *peering, struct uplink *uplink);
+void peering_close(struct peering *peering);
 
 /* Takes this machine's addresses, at any time. */
 void peering_set_addresses(struct peering *peering, const struct addresses *own);
@@ -72,15 +75,20 @@ uint64_t peering_deadline(const struct peering *peering);
  * one of message_is_transfer. */
 bool peering_on_input(struct peering *peering, const struct input *input);
 
+/* The next CHUNK from shared memory, as an input.  Call it until it returns false. */
+bool peering_next_shared(struct peering *peering, struct input *out);
+
 /* Takes a message on the coordinator's connection.  false: it needs no further handling.
  *
  * The transport acknowledges a relayed CHUNK only for the first hop, which is often loopback.  So
  * the receiver answers with a RECEIPT, and only that counts as the delivery. */
 bool peering_on_hub_message(struct peering *peering, const struct input *input);
 
-/* Both have a struct peering as their context.  The first sends a CHUNK, and returns its body for
- * filling, or NULL. */
+/* All have a struct peering as their context.  The first two send a CHUNK, and return its body for
+ * filling, or NULL.  The second uses shared memory where it can.  Its CHUNK is then not
+ * acknowledged, so the sender can pace itself only with the third. */
 uint8_t *peering_message(void *context, uint32_t rank, size_t len);
+uint8_t *peering_collective_message(void *context, uint32_t rank, size_t len);
 bool peering_has_capacity(void *context);
 
 /* The argument for collective_set_packer; see packing_review. */

@@ -79,6 +79,8 @@ enum message_kind {
     MSG_PROGRESS = 54, /* node: it has computed a slice of a tile */
     MSG_CANCEL = 55,   /* coordinator: abandon a tile */
 
+    MSG_PEER_MEMORY = 59, /* node to node: the handshake for shared memory */
+
     MSG_FIND = 60,  /* coordinator: look for an operand on the node's disks */
     MSG_FOUND = 61, /* node: what one place has of it */
     MSG_READ = 62,  /* coordinator: fill a slot from such a place */

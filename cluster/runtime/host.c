@@ -7,6 +7,7 @@
 #include <cluster/runtime/host.h>
 #include <cluster/runtime/impair.h>
 #include <cluster/runtime/process.h>
+#include <cluster/runtime/shared_memory.h>
 #include <cluster/runtime/wire.h>
 #include <cluster/util/budget.h>
 #include <cluster/util/clock.h>
@@ -383,6 +384,17 @@ int host_open(struct host **out, const struct host_config *config, const struct 
 void host_wake(struct host *host)
 {
     rdt_uring_wake(host->uring);
+}
+
+void host_equip_neighbours(const struct host *host, struct neighbours *neighbours)
+{
+    const struct host_config *config = &host->config;
+
+    if (!config->may_share_memory || host->impair || config->rate_limit_bits_per_s > 0 ||
+        config->recorder)
+        return;
+    neighbours->system = &shared_memory_system;
+    neighbours->wake_fd = rdt_uring_wake_fd(host->uring);
 }
 
 void host_free(struct host *host)

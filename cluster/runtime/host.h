@@ -41,7 +41,8 @@ struct host_config {
     enum host_tcp tcp;
     int port_fd; /* unless 0, it leads to the process that owns `bind`: see rdt/sharing.h */
     bool listen;
-    bool is_embedded; /* in another program, whose signals it leaves alone */
+    bool may_share_memory; /* see host_equip_neighbours */
+    bool is_embedded;      /* in another program, whose signals it leaves alone */
     /* NULL, or the settings of a simulated link for each peer and direction, whose seeds differ.
      * Borrowed until host_open returns. */
     const char *impair;
@@ -91,6 +92,11 @@ int host_run(struct host *host, char *text);
 
 /* From any thread: makes the loop ask for the deadline again. */
 void host_wake(struct host *host);
+
+/* Lets them share memory, unless the traffic is to be impaired, limited or recorded.  Call it
+ * before host_run. */
+struct neighbours;
+void host_equip_neighbours(const struct host *host, struct neighbours *neighbours);
 
 void host_free(struct host *host);
 struct rdt_addr host_local(const struct host *host);

@@ -4,6 +4,7 @@
 #include "stripes.h"
 
 #include <cluster/access/job_key.h>
+#include <cluster/runtime/shared_memory.h>
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -153,6 +154,15 @@ static int take_packing(struct group_config *config)
     return 0;
 }
 
+static int take_sharing(struct group_config *config)
+{
+    const char *sharing = getenv(SHARED_MEMORY_VARIABLE);
+
+    if (!shared_memory_parse(&config->may_share_memory, sharing))
+        return error_set(GRADWIRE_EINVAL, SHARED_MEMORY_INVALID, sharing);
+    return 0;
+}
+
 static int take_zone(struct group_config *config)
 {
     const char *zone = getenv(ZONE_VARIABLE);
@@ -177,6 +187,8 @@ int gradwire_open(struct gradwire_group **out, const struct gradwire_options *op
         err = take_packing(&config);
     if (err == 0)
         err = take_zone(&config);
+    if (err == 0)
+        err = take_sharing(&config);
     if (err == 0)
         err = stripes_open(out, &config);
     rdt_wipe(config.port.key, sizeof config.port.key);

@@ -10,7 +10,7 @@
 
 #include "sockets.h"
 
-enum { BOOTSTRAP_VERSION = 5 }; /* of everything that ranks send each other */
+enum { BOOTSTRAP_VERSION = 6 }; /* of everything that ranks send each other */
 
 struct bootstrap {
     struct links *links;

@@ -2,6 +2,8 @@
 #define _GNU_SOURCE
 #include "group.h"
 
+#include <cluster/runtime/shared_memory.h>
+
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -90,6 +92,10 @@ int group_open(struct gradwire_group **out, const struct group_config *config,
     group->thread = group->port->thread;
     rdt_thread_lock(group->thread);
     set_addresses(group);
+    if (config->may_share_memory && !config->port.impair[0]) {
+        group->member.links.neighbours.system = &shared_memory_system;
+        group->member.links.neighbours.wake_fd = rdt_thread_wake_fd(group->thread);
+    }
     rdt_thread_unlock(group->thread);
     *out = group;
     return 0;

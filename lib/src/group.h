@@ -14,6 +14,7 @@ struct group_config {
     uint32_t io_threads; /* 0: automatic */
     bool has_rendezvous, are_all_listening, times_only_waits;
     enum packing_mode packing;
+    bool may_share_memory;
     bool has_advertise;
     struct zone_name zone;
     struct rank_address rendezvous;

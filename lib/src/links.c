@@ -108,10 +108,13 @@ void links_open(struct links *links, const struct identity *self, uint64_t hands
             members[count++] = (struct peers_member){r, r};
     peers_set_view(peers, members, count);
     links->relay = (struct relay){.peers = peers, .hub = links_peer(links, 0)};
+    links->neighbours.peers = peers;
+    links->neighbours.tag = LINK_MEMORY;
 }
 
 void links_close(struct links *links)
 {
+    neighbours_close(&links->neighbours);
     buffers_close(&links->buffers);
 }
 
@@ -163,8 +166,17 @@ struct link_header links_header(const struct rdt_event *event)
 
 uint8_t *links_message(struct links *links, uint32_t rank, uint32_t tag, size_t len)
 {
+    const struct shared_header header = {.len = (uint32_t)len, .tag = tag};
+    struct peer *peer = links_peer(links, rank);
+
     assert(rank != links->rank);
-    return peers_send(&links->peers, links_peer(links, rank), tag, len);
+    uint8_t *shared =
+        links_may_share(tag) ? neighbours_send(&links->neighbours, peer, header) : NULL;
+
+    links->shared_len = shared ? len : 0;
+    if (shared && tag == LINK_CHUNK)
+        links->chunk_ns = links->peers.now_ns;
+    return shared ? shared : peers_send(&links->peers, peer, tag, len);
 }
 
 void links_send(struct links *links, uint32_t rank, uint32_t tag, const void *bytes, size_t len)
@@ -185,9 +197,18 @@ void links_send_failure(struct links *links, const struct peer_link *link,
         memcpy(copy, failure, failure_len(failure));
 }
 
+bool links_may_share(uint32_t tag)
+{
+    return tag == LINK_SIGNATURE || tag == LINK_CHUNK || tag == LINK_RECEIPT;
+}
+
 void links_borrow(struct links *links, uint8_t *bytes, size_t head_len, const void *values,
                   uint64_t sequence)
 {
+    if (links->shared_len > 0) {
+        memcpy(bytes + head_len, values, links->shared_len - head_len);
+        return;
+    }
     struct outgoing *message = (void *)(bytes - offsetof(struct outgoing, bytes));
 
     assert(head_len <= RDT_HEAD_MAX);

@@ -11,6 +11,7 @@
 #include "error.h"
 
 #include <cluster/collective/buffers.h>
+#include <cluster/group/neighbours.h>
 #include <cluster/group/relay.h>
 
 enum {
@@ -23,7 +24,8 @@ enum {
     LINK_SOCKETS,
     LINK_GROWTH,
     LINK_ROUND_TRIPS,
-    LINK_LAYOUT
+    LINK_LAYOUT,
+    LINK_MEMORY
 };
 
 enum { CHANNEL_CONTROL = 0, CHANNEL_COLLECTIVE = 1, CHANNEL_FRAGMENT = 2, CHANNEL_RELAY = 3 };
@@ -41,6 +43,8 @@ struct links {
     struct buffers buffers;
     struct peers peers;
     struct relay relay;
+    struct neighbours neighbours;
+    size_t shared_len; /* of the latest links_message if it is in shared memory; otherwise 0 */
     struct outgoing *borrowers;
     bool has_exited[GRADWIRE_RANKS_MAX]; /* ranks that have left without closing the group */
     bool must_flush; /* a call has completed unconfirmed, so closing waits for acknowledgements */
@@ -82,7 +86,10 @@ void links_send(struct links *links, uint32_t rank, uint32_t tag, const void *by
 void links_send_failure(struct links *links, const struct peer_link *link,
                         const struct failure *failure);
 
-/* In place of filling a message beyond `head_len`.  `sequence` numbers the collective. */
+/* Whether messages with this tag may arrive in any order, and so go through shared memory. */
+bool links_may_share(uint32_t tag);
+
+/* In place of filling the latest message beyond `head_len`.  `sequence` numbers the collective. */
 void links_borrow(struct links *links, uint8_t *bytes, size_t head_len, const void *values,
                   uint64_t sequence);
 

@@ -134,39 +134,50 @@ static void on_exited(struct links *links, struct peer *peer)
         links_announce_exit(links, peer->rank);
 }
 
-static void deliver(struct member *member, struct peer *peer, const struct rdt_event *event)
+static void deliver(struct member *member, struct peer *peer, uint32_t tag, const uint8_t *bytes,
+                    size_t len)
 {
-    const uint32_t tag = links_header(event).tag;
-
     if (tag == LINK_CHUNK)
         member->links.chunk_ns = member->links.peers.now_ns;
     if (tag == LINK_CHUNK)
-        collective_on_message_from(member->sequencer.engine, peer->rank, event->bytes, event->len);
+        collective_on_message_from(member->sequencer.engine, peer->rank, bytes, len);
     else if (tag == LINK_RECEIPT)
-        receipts_on_message(&member->receipts, peer->rank, event->bytes, event->len);
+        receipts_on_message(&member->receipts, peer->rank, bytes, len);
     else if (tag == LINK_EXITED && member->bootstrap.is_done)
         on_exited(&member->links, peer);
     else if (tag == LINK_EXITED)
         links_blame(&member->links, peer->rank, GRADWIRE_EPEER, "has died");
     else if (tag == LINK_SIGNATURE)
-        sequencer_on_signature(&member->sequencer, peer->rank, event->bytes, event->len);
+        sequencer_on_signature(&member->sequencer, peer->rank, bytes, len);
     else if (tag == LINK_FRAGMENT)
-        mailbox_on_fragment(&member->mailbox, peer->rank, event->bytes, event->len);
+        mailbox_on_fragment(&member->mailbox, peer->rank, bytes, len);
     else if (tag == LINK_TABLE)
-        bootstrap_on_table(&member->bootstrap, peer->rank, event->bytes, event->len);
+        bootstrap_on_table(&member->bootstrap, peer->rank, bytes, len);
     else if (tag == LINK_SOCKETS && !member->bootstrap.has_table)
-        sockets_on_message(member->bootstrap.sockets, &member->links, peer->rank, event->bytes,
-                           event->len);
+        sockets_on_message(member->bootstrap.sockets, &member->links, peer->rank, bytes, len);
     else if (tag == LINK_GROWTH)
-        growth_on_message(member->growth, &member->links, peer->rank, event->bytes, event->len);
+        growth_on_message(member->growth, &member->links, peer->rank, bytes, len);
     else if (tag == LINK_ROUND_TRIPS)
-        topology_on_round_trips(&member->topology, peer->rank, event->bytes, event->len);
+        topology_on_round_trips(&member->topology, peer->rank, bytes, len);
     else if (tag == LINK_LAYOUT)
-        topology_on_layout(&member->topology, peer->rank, event->bytes, event->len);
+        topology_on_layout(&member->topology, peer->rank, bytes, len);
     else if (tag == PEERS_TAG_FAILURE)
-        member->links.failure = read_failure(event->bytes, event->len);
+        member->links.failure = read_failure(bytes, len);
     else if (!relay_on_message(&member->links.relay, peer, tag))
         links_on_malformed(&member->links, peer->rank);
+}
+
+static void take_shared(struct member *member)
+{
+    struct links *links = &member->links;
+
+    for (struct neighbour_message message; neighbours_next(&links->neighbours, &message);) {
+        if (!message.bytes || !links_may_share(message.header.tag))
+            links_on_malformed(links, message.link->id);
+        else if (links->failure.code == 0 && message.link->state != LINK_CLOSING)
+            deliver(member, message.link->peer, message.header.tag, message.bytes,
+                    message.header.len);
+    }
 }
 
 /* true: the message is being forwarded, and must not be released yet. */
@@ -180,6 +191,9 @@ static bool on_message(struct member *member, struct peer_link *link, const stru
         bootstrap_on_hello(&member->bootstrap, link, event->bytes, event->len);
         return false;
     }
+    /* Any of these may announce the end of a neighbour or its link. */
+    if (header.tag < PEERS_TAG_USER || header.tag == LINK_EXITED)
+        take_shared(member);
     if (links->failure.code != 0 || !peers_on_message(&links->peers, link, header.tag))
         return false;
     assert(sender);
@@ -196,8 +210,12 @@ static bool on_message(struct member *member, struct peer_link *link, const stru
     }
     if (header.is_relayed)
         sender = relay_sender(&links->relay, link, header.from, header.to);
-    if (sender)
-        deliver(member, sender, event);
+    if (header.tag == LINK_MEMORY && !header.is_relayed) {
+        if (!neighbours_on_message(&links->neighbours, link, event->bytes, event->len))
+            links_on_malformed(links, link->id);
+    } else if (sender) {
+        deliver(member, sender, header.tag, event->bytes, event->len);
+    }
     return false;
 }
 
@@ -235,6 +253,8 @@ void member_on_event(struct member *member, const struct rdt_event *event)
         posts_on_segment(&member->posts, link, event);
     } else if (event->kind == RDT_EV_CLOSED) {
         posts_on_closed(&member->posts, event->conn);
+        take_shared(member);
+        neighbours_on_closed(&links->neighbours, link);
         on_closed(member, link, event->reason);
     } else if (event->kind == RDT_EV_OFFER) { /* no rank sends a message this large */
         rdt_abort(links->ep, event->conn, links->peers.now_ns);
@@ -312,6 +332,7 @@ static bool advance(struct member *member)
     for (int i = 0; has_more && i < CHUNKS_PER_STEP && window->unacknowledged_len < end_len; i++) {
         has_more = sequencer_advance(&member->sequencer);
         has_more = mailbox_advance(&member->mailbox) || has_more;
+        neighbours_flush(&member->links.neighbours);
     }
     sequencer_collect(&member->sequencer, &member->done);
     mailbox_collect(&member->mailbox);
@@ -350,7 +371,8 @@ static uint64_t next_step_ns(const struct member *member, bool has_more)
 
     if (member->links.failure.code != 0)
         return member->has_announced_failure ? UINT64_MAX : peers->now_ns;
-    if (has_more || member->done.head || peers->deadline_ns < peers->now_ns)
+    if (has_more || member->done.head || peers->deadline_ns < peers->now_ns ||
+        neighbours_are_due(&member->links.neighbours))
         return peers->now_ns;
     return peers->deadline_ns < member->timeout_check_ns ? peers->deadline_ns
                                                          : member->timeout_check_ns;
@@ -375,10 +397,15 @@ uint64_t member_end_step(struct member *member)
 
     if (links->failure.code == 0)
         start_submitted(member);
+    if (links->failure.code == 0)
+        sequencer_start_waiting(&member->sequencer);
+    take_shared(member);
     if (member->connecting.head)
         bootstrap_check_rejections(&member->bootstrap);
     if (links->failure.code == 0)
         bootstrap_advance(&member->bootstrap);
+    if (links->failure.code == 0)
+        neighbours_offer(&links->neighbours);
     if (member->connecting.head && member->bootstrap.is_done)
         requests_push(&member->done, requests_pop(&member->connecting));
     if (links->failure.code == 0)
@@ -392,6 +419,7 @@ uint64_t member_end_step(struct member *member)
     if (links->failure.code == 0)
         relay_advance(&links->relay);
     links_flush(links);
+    neighbours_end_step(&links->neighbours);
     return next_step_ns(member, has_more);
 }
 

@@ -5,6 +5,9 @@
 #include <inttypes.h>
 #include <string.h>
 
+/* Early data hides no delay on one host, and its receiver would have to copy it once more. */
+enum { SHARED_EARLY_LEN_MAX = 256 << 10 };
+
 struct early_signature {
     struct early_signature *next;
     uint32_t rank;
@@ -128,6 +131,12 @@ static void start(struct sequencer *sequencer, struct gradwire_request *request)
     collective_start(sequencer->engine, &request->call.collective);
 }
 
+static bool allows_early(const struct peers *peers)
+{
+    return window_allows_early(&peers->window) &&
+           (peers->window.early_len < SHARED_EARLY_LEN_MAX || !peers_all_share_memory(peers));
+}
+
 /* The limit on early data applies only while a rank has not started the oldest call.  That rank
  * needs nothing more from this one to get there, so waiting for it cannot deadlock. */
 static bool may_send(struct sequencer *sequencer)
@@ -141,7 +150,8 @@ static bool may_send(struct sequencer *sequencer)
     window_on_packed(window, collective_take_saved_len(sequencer->engine));
     window_set_ahead(window, active->head && active->tail->matched_count < links->size);
     return active->head && (links_has_capacity(links) || catches_up) &&
-           (active->head->matched_count == links->size || window_allows_early(window));
+           (active->head->matched_count == links->size || allows_early(&links->peers)) &&
+           neighbours_have_capacity(&links->neighbours);
 }
 
 /* Bounds what the other ranks store while they wait for the slowest one. */
@@ -153,14 +163,19 @@ static bool is_too_far_ahead(const struct sequencer *sequencer)
     return sent_len > used_len && sent_len - used_len >= RECEIPTS_AHEAD_LEN;
 }
 
-bool sequencer_advance(struct sequencer *sequencer)
+void sequencer_start_waiting(struct sequencer *sequencer)
 {
-    assert(sequencer->engine);
-    assert(!sequencer->active.head == (sequencer->started == sequencer->completed));
     collective_set_packer(sequencer->engine,
                           packing_review(&sequencer->packing, &sequencer->links->peers));
     while (may_start(sequencer, sequencer->waiting.head))
         start(sequencer, requests_pop(&sequencer->waiting));
+}
+
+bool sequencer_advance(struct sequencer *sequencer)
+{
+    assert(sequencer->engine);
+    assert(!sequencer->active.head == (sequencer->started == sequencer->completed));
+    sequencer_start_waiting(sequencer);
     if (!may_send(sequencer))
         return false;
     if (is_too_far_ahead(sequencer))

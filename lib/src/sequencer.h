@@ -38,6 +38,9 @@ void sequencer_close(struct sequencer *sequencer);
 void sequencer_on_signature(struct sequencer *sequencer, uint32_t rank, const uint8_t *bytes,
                             size_t len);
 
+/* The chunks of a call that has started can be used on arrival, instead of being kept. */
+void sequencer_start_waiting(struct sequencer *sequencer);
+
 /* Starts waiting calls and sends one chunk.  false: there was no chunk, or it has to wait. */
 bool sequencer_advance(struct sequencer *sequencer);
 

@@ -206,7 +206,7 @@ static const char *open_exchange(struct executor *executor, const struct input *
     config.step = engine->step;
     config.count = run->head.run.step_count;
     config.has_all_samples = engine->supplies[BODY_TRAIN].missing == 0;
-    config.message = peering_message;
+    config.message = peering_collective_message;
     config.has_capacity = peering_has_capacity;
     config.context = executor->peering;
     if (!engine_holds(engine, run->head.run.step) || !read_run(executor, run, &config))

@@ -433,6 +433,7 @@ static void send_status(struct trainer *trainer)
     }
     if (uplink->ep)
         rdt_endpoint_stats(uplink->ep, &stats);
+    stats.bytes_sent += trainer->peering->neighbours.sent_len;
     status.bytes_sent = stats.bytes_sent - trainer->stats.bytes_sent;
     status.bytes_retransmitted = stats.payload_retransmitted - trainer->stats.payload_retransmitted;
     wire_status(&w, &status);

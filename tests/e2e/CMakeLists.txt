@@ -152,7 +152,7 @@ foreach(case gradients rounds bad_setting)
   gradwire_script_test(NAME e2e_packing_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/packing.py ${case})
 endforeach()
-foreach(case reductions codec_reductions ring peers_with_a_token large_samples)
+foreach(case reductions codec_reductions ring peers_with_a_token shared_memory large_samples)
   gradwire_script_test(NAME e2e_exchange_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/exchange.py ${case})
 endforeach()

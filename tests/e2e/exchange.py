@@ -1,11 +1,14 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
 """What travels between processes: gradients under each train.reduce, and large samples."""
+import os
+import pathlib
 import random
 import re
 
 from checkpoints import check_whole
-from gradwire import ALL_NODES, CLASSES, Place, check, finish, listen, main, node_rows, workers, write_idx
+from gradwire import (ALL_NODES, CLASSES, Place, check, finish, listen, main, more_steps, node_rows, wait_until,
+                      workers, write_idx)
 from operation import token_file
 
 
@@ -17,6 +20,7 @@ def train_with(place, out, reduce, nodes, *words):
 
 
 def reductions():
+    os.environ["GRADWIRE_SHARED_MEMORY"] = "off"  # The other cases use it.
     with Place(batch=61, leaf=5) as place:
         place.train("one", "--standalone", 1)
         for reduce, nodes in (("auto", 2), ("star", 3), ("mesh", 3), ("tree", 4), ("tree", 5)):
@@ -46,6 +50,7 @@ def ring():
 
 def peers_with_a_token():
     """A failed handshake would leave the weights intact, but the traffic would be relayed."""
+    os.environ["GRADWIRE_SHARED_MEMORY"] = "off"
     with Place() as place:
         place.train("one", "--standalone", 0)
         token = ("--token-file", token_file(place, "token", "a secret of our cluster"))
@@ -54,6 +59,23 @@ def peers_with_a_token():
             finish(process)
         check(len(workers(place, "a")) == 3 and " relay " not in place.events("a"), place.events("a"))
         check_whole(place, "a", "one")
+
+
+def shared_queues(node):
+    return pathlib.Path(f"/proc/{node.pid}/maps").read_text().count("memfd:gradwire-queues")
+
+
+def shared_memory():
+    """Of four nodes on this machine, the one with an impaired link shares no memory.  A neighbour is then killed."""
+    with Place(epochs=100000) as place:
+        _, port = listen(place, "a", 4, *ALL_NODES, "--set", "train.reduce=mesh", "--set", "cluster.min_nodes=2")
+        nodes = [place.node(port) for _ in range(3)] + [place.node(port, "--impair", "loss=1%")]
+        more_steps(place, "a")
+        counts = [shared_queues(node) for node in nodes]
+        check(counts == [2, 2, 2, 0], f"the nodes have {counts} neighbours")
+        nodes[0].kill()
+        wait_until(lambda: shared_queues(nodes[1]) == shared_queues(nodes[2]) == 1, "the release of its memory")
+        more_steps(place, "a")
 
 
 def large_samples():
@@ -79,4 +101,5 @@ def large_samples():
 
 
 if __name__ == "__main__":
-    main({case.__name__: case for case in (reductions, codec_reductions, ring, peers_with_a_token, large_samples)})
+    main({case.__name__: case for case in (reductions, codec_reductions, ring, peers_with_a_token, shared_memory,
+                                           large_samples)})

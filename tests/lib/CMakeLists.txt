@@ -5,6 +5,13 @@ foreach(part operations groups)
 endforeach()
 gradwire_test(NAME test_lib_stripes SOURCES test_stripes.c ranks.c LIBS gradwire_objects
   LABELS lib threads e2e TIMEOUT 180)
+# These stand for ranks on different machines.  The first two also run through shared memory.
+set_property(TEST test_lib_operations test_lib_groups test_lib_stripes
+  APPEND PROPERTY ENVIRONMENT GRADWIRE_SHARED_MEMORY=off)
+foreach(part operations groups)
+  gradwire_program_test(NAME test_lib_${part}_shared PROGRAM test_lib_${part}
+    LABELS lib threads e2e long TIMEOUT 180)
+endforeach()
 gradwire_test(NAME test_lib_growth SOURCES test_growth.c ranks.c LIBS gradwire_objects LABELS lib)
 gradwire_test(NAME test_lib_shares SOURCES test_shares.c ranks.c LIBS gradwire_objects LABELS lib)
 gradwire_test(NAME test_lib_packing SOURCES test_packing.c ranks.c LIBS gradwire_objects
@@ -22,6 +29,10 @@ gradwire_test(NAME test_lib_placement SOURCES test_placement.c network.c LIBS gr
 gradwire_test(NAME test_lib_paths SOURCES test_paths.c network.c LIBS gradwire_objects LABELS lib)
 gradwire_test(NAME test_lib_topology SOURCES test_topology.c network.c LIBS gradwire_objects
   LABELS lib)
+gradwire_test(NAME test_lib_neighbours SOURCES test_neighbours.c fake_memory.c network.c
+  LIBS gradwire_objects LABELS lib)
+gradwire_test(NAME test_lib_shared_memory SOURCES test_shared_memory.c ranks.c
+  LIBS gradwire_objects LABELS lib threads e2e)
 gradwire_label(heavy test_lib_members test_lib_paths)
 add_executable(interfaces_rank interfaces_rank.c)
 target_link_libraries(interfaces_rank PRIVATE gradwire gradwire_options)

@@ -220,7 +220,23 @@ static void contribute(struct all_reduce *self)
         parts[i] =
             (struct partial){self->subtrees[i], replica_gradient(config->replica, i) + bucket.first,
                              is_last ? self->sums[i].loss : 0};
-    outcome_check(&self->exchange.outcome, collective_start_now(self->collective, &sum));
+    outcome_check(&self->exchange.outcome, collective_start(self->collective, &sum));
+}
+
+/* One chunk at a time, because a bucket is larger than a queue in shared memory. */
+static void send_chunks(struct all_reduce *self)
+{
+    struct exchange *exchange = &self->exchange;
+    const struct exchange_config *config = &exchange->config;
+
+    while (exchange->outcome.status == EXCHANGE_RUNNING && config->has_capacity(config->context)) {
+        if (collective_advance(self->collective))
+            outcome_check(&exchange->outcome, collective_status(self->collective));
+        else if (self->contributed < self->computed)
+            contribute(self);
+        else
+            return;
+    }
 }
 
 static void advance(struct exchange *exchange)
@@ -235,9 +251,7 @@ static void advance(struct exchange *exchange)
     if (self->state != STEP_REDUCING)
         return;
     collective_set_packer(self->collective, exchange->packer);
-    while (exchange->outcome.status == EXCHANGE_RUNNING && self->contributed < self->computed &&
-           config->has_capacity(config->context))
-        contribute(self);
+    send_chunks(self);
     if (exchange->outcome.status == EXCHANGE_RUNNING && self->contributed == self->buckets_count &&
         !collective_is_pending(self->collective)) {
         timing_add(&self->wait, exchange->now_ns - self->computed_ns);

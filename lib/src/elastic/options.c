@@ -8,6 +8,7 @@
 #include <cluster/member/peering.h>
 #include <cluster/runtime/impair.h>
 #include <cluster/runtime/process.h>
+#include <cluster/runtime/shared_memory.h>
 #include <cluster/util/text.h>
 
 #include <errno.h>
@@ -216,11 +217,14 @@ int options_read_network(struct worker_config *worker, struct host_config *host,
     if (options->impair && !impair_check(options->impair, reason))
         return error_set(GRADWIRE_EINVAL, "impair: %s", reason);
     const char *packing = getenv(PACKING_VARIABLE), *zone = getenv(ZONE_VARIABLE);
+    const char *sharing = getenv(SHARED_MEMORY_VARIABLE);
 
     if (!packing_parse(&worker->packing, packing, host->key != NULL))
         return error_set(GRADWIRE_EINVAL, PACKING_INVALID, packing);
     if (!zone_name_parse(zone, &worker->zone))
         return error_set(GRADWIRE_EINVAL, ZONE_INVALID, zone);
+    if (!shared_memory_parse(&host->may_share_memory, sharing))
+        return error_set(GRADWIRE_EINVAL, SHARED_MEMORY_INVALID, sharing);
     return read_identity(worker, options);
 }
 

@@ -27,7 +27,10 @@ static inline uint8_t *peer_message_send(struct peering *peering, uint32_t rank,
                                          enum peer_message_kind kind, size_t len)
 {
     const uint64_t header = kind;
-    uint8_t *bytes = peering_message(peering, rank, PEER_HEADER + len);
+    /* These two pace themselves by the link's acknowledgements. */
+    const bool needs_link = kind == PEER_PIECE || kind == PEER_PROBE;
+    uint8_t *bytes = needs_link ? peering_message(peering, rank, PEER_HEADER + len)
+                                : peering_collective_message(peering, rank, PEER_HEADER + len);
 
     if (!bytes)
         return NULL;

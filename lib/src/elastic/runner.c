@@ -107,6 +107,7 @@ int runner_start(struct runner *runner, struct runner_client client, struct host
     if (host_open(&runner->host, host, &own) < 0)
         return error_set(GRADWIRE_ESYS, "%s", why);
     sampler_start(runner->worker, host_local(runner->host));
+    host_equip_neighbours(runner->host, &worker_peering(runner->worker)->neighbours);
     const int err = background_start(&runner->thread, 0, run_host, runner);
 
     runner->has_thread = err == 0;
