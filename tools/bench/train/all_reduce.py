@@ -12,6 +12,9 @@ key, except as gradwire-plain (GRADWIRE_PLAIN=1). The peers do not encrypt.
 Raw UDP swaps the bytes without acknowledgements or sums. Contenders with -user run as `nobody`, with Linux's default
 limit on socket buffers, and need a tree and a Python that all users can read.
 
+local: the sweep with both ranks on one host, where Gradwire and Open MPI share memory, and Gloo uses TCP. gradwire is
+gradwire.Group, gradwire-torch the PyTorch backend, and gradwire-udp the first with GRADWIRE_SHARED_MEMORY=off.
+
 wired: the same two ranks sum 25 MiB of normal values at each of --rates, through a card that segments TCP but not UDP,
 as most desktops' do. With autocast the values have only the bits of bfloat16. A round's time is the median of 9 calls.
 Only contenders with -packed pack their chunks, in any suite. Sent bytes lack most of TCP's headers.
@@ -75,7 +78,7 @@ def parse() -> argparse.Namespace:
         + " ".join(f"In {suite}: {', '.join(sides)}." for suite, sides in SUITES.items()))
     add("--sizes", type=lambda text: [size(word) for word in text.split(",")],
         default="4K,32K,256K,1M,4M,25M,128M,512M",
-        help="sweep: bytes, with K for KiB and M for MiB (%(default)s)")
+        help="sweep and local: bytes, with K for KiB and M for MiB (%(default)s)")
     add("--rounds", type=int, default=3, help="all but loss: repetitions (3)")
     add("--rates", type=rates, default="1000,2500,10000", help="wired and ddp: Mbit/s (%(default)s)")
     add("--mbit", type=rates, default="100", help="hosts and links: Mbit/s; two rates give unequal links (100)")
@@ -156,7 +159,7 @@ class Session:
 
     def sweep(self) -> None:
         options = self.options
-        results = self.rounds(all_reduce_runs.sweep, options.sizes)
+        results = self.rounds(all_reduce_runs.sweep, options.sizes, 1 if options.suite == "local" else 2)
         for index, length in enumerate(options.sizes):
             tables.show(f"One all-reduce of {length:,} bytes", sweep_rows(results, index))
 
@@ -185,7 +188,7 @@ def main() -> int:
     if any(name.startswith("mpi") for name in options.contenders):
         print(subprocess.check_output(["mpirun", "--version"], text=True).splitlines()[0])
     session = Session(options)
-    if options.suite == "sweep":
+    if options.suite in ("sweep", "local"):
         session.sweep()
     elif options.suite == "loss":
         session.loss()

@@ -145,11 +145,14 @@ def prepared(side: Side, ranks: int, link: str, engine: str) -> Iterator[Run]:
             net.down()
 
 
-def sweep(side: Side, sizes: Sequence[int]) -> list[dict[str, float]]:
-    """For each size, the mean of the two ranks' figures."""
+def sweep(side: Side, sizes: Sequence[int], hosts_count: int = 2) -> list[dict[str, float]]:
+    """For each size, the mean of the two ranks' figures. With one host, this is the suite local."""
     plan = [(size, max(CALLS_MIN, min(CALLS_MAX, BYTES_PER_SIZE // size))) for size in sizes]
     with prepared(side, 2, "", "kernel") as run:
-        run.connect_directly()
+        if hosts_count == 2:
+            run.connect_directly()
+        else:
+            run.hosts, run.ranks_per_host = 1, 2
         run.environment |= SWEEP_MEMORY
         if side.library == "udp":
             by_size = [run.swap_udp(size, calls) for size, calls in plan]

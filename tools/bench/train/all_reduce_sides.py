@@ -38,6 +38,14 @@ SUITES = {
         "gloo-user": Side("gloo", CUBIC, is_ordinary_user=True),
         "gloo-user-batch": Side("gloo", CUBIC, is_ordinary_user=True, is_batch=True),
         "udp-user": Side("udp", is_ordinary_user=True)},
+    "local": {
+        "gradwire": Side("libgradwire"),
+        "mpi": Side("mpi"),
+        "mpi-ring": Side("mpi", variables=SEGMENTED_RING),
+        "gradwire-torch": Side("gradwire"),
+        "gloo": Side("gloo"),
+        "gloo-batch": Side("gloo", is_batch=True),
+        "gradwire-udp": Side("libgradwire", variables={"GRADWIRE_SHARED_MEMORY": "off"})},
     "wired": {
         "gloo": Side("gloo", CUBIC),
         "gloo-batch": Side("gloo", CUBIC, is_batch=True),

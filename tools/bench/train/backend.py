@@ -6,7 +6,8 @@ Takes about 5 minutes. Exits with 1 if a run fails.
 
 PyTorch computes on both sides, so the ratios show the network alone. The sides bbr and cubic are Gloo with that
 congestion control. Models, settings and links are those of train/run, and neither backend compresses gradients. On
-loopback the ranks share a namespace, without an emulator. The sides alternate, and the first 5 steps are not timed.
+loopback the ranks share a namespace, without an emulator, so Gradwire uses shared memory. The sides alternate, and the
+first 5 steps are not timed.
 """
 import argparse
 import json
