@@ -22,21 +22,17 @@ enum {
 /* The share of a sample's time that further threads do not shorten, as in Amdahl's law. */
 static const double serial_share = 0.04;
 
-/* The memory of one call at a time. */
-struct caller {
-    _Atomic(struct caller *) next;
-    atomic_bool is_taken;
-    struct layer_lease lease;
-    struct nn_inference_scratch *scratch; /* NULL until its first call */
-};
-
 struct inference {
     const struct nn_model *model;
     struct nn_model *own_model; /* the same, or NULL if it is borrowed */
     struct nn_inference *weights;
     size_t weights_len;
-    /* Both lists only grow.  A caller with helpers needs much more memory. */
-    _Atomic(struct caller *) lone_callers, helped_callers;
+
+    struct model_memory *memory;
+    size_t lone_len; /* of the workspace of a caller without helpers */
+    /* That of a caller with helpers, by the size of their pool; 0: it is not known yet. */
+    _Atomic size_t helped_lens[THREAD_POOL_MAX + 1];
+    _Atomic uint32_t helped_callers;
 
     /* Only a caller that has the pool to itself uses the tuner.  Any may read its outcome. */
     struct thread_tuner tuner;
@@ -86,7 +82,8 @@ double inference_speedup(const struct block *block, double threads)
 
 /* ---------- open and free ---------- */
 
-int inference_open(struct inference **out, const struct nn_model *model, const float *weights)
+int inference_open(struct inference **out, const struct nn_model *model, const float *weights,
+                   struct model_memory *memory)
 {
     struct inference *inference = calloc(1, sizeof *inference);
 
@@ -96,11 +93,18 @@ int inference_open(struct inference **out, const struct nn_model *model, const f
     }
     inference->model = model;
     inference->weights_len = nn_inference_bytes(model);
+    inference->memory = memory;
+    inference->lone_len = nn_inference_scratch_bytes(model, 1);
+    if (inference->lone_len == SIZE_MAX) {
+        inference_free(inference);
+        return NN_ENOMEM;
+    }
     *out = inference;
     return 0;
 }
 
-int inference_open_packed(struct inference **out, const struct packed_model *packed, size_t len)
+int inference_open_packed(struct inference **out, const struct packed_model *packed, size_t len,
+                          struct model_memory *memory)
 {
     struct nn_model *model;
     struct nn_error error;
@@ -115,7 +119,7 @@ int inference_open_packed(struct inference **out, const struct packed_model *pac
         return err == NN_ENOMEM ? err : NN_EINVAL;
     const bool has_all_weights = nn_model_parameters(model) == packed->parameters;
 
-    err = has_all_weights ? inference_open(out, model, packed->weights) : NN_EINVAL;
+    err = has_all_weights ? inference_open(out, model, packed->weights, memory) : NN_EINVAL;
     if (err < 0)
         nn_model_free(model);
     else
@@ -123,21 +127,11 @@ int inference_open_packed(struct inference **out, const struct packed_model *pac
     return err;
 }
 
-static void free_callers(struct caller *first)
-{
-    for (struct caller *caller = first, *next; caller; caller = next) {
-        next = caller->next;
-        nn_inference_scratch_free(caller->scratch);
-        free(caller);
-    }
-}
-
 void inference_free(struct inference *inference)
 {
     if (!inference)
         return;
-    free_callers(inference->lone_callers);
-    free_callers(inference->helped_callers);
+    model_memory_forget(inference->memory, inference);
     nn_inference_free(inference->weights);
     nn_model_free(inference->own_model);
     free(inference);
@@ -148,42 +142,29 @@ size_t inference_len(const struct inference *inference)
     return inference->weights_len;
 }
 
+size_t inference_workspace_len(const struct inference *inference)
+{
+    return inference->lone_len;
+}
+
 /* ---------- running ---------- */
 
-/* Returns the caller that is there afterwards.  NULL: there is no memory. */
-static struct caller *add_caller(_Atomic(struct caller *) *link)
+/* NULL: there is no memory.  Only a caller without helpers waits for some, because one with helpers
+ * can compute alone instead. */
+static struct workspace *take_workspace(struct inference *inference, uint32_t threads, size_t len)
 {
-    struct caller *added = calloc(1, sizeof *added), *found = NULL;
+    const struct workspace_kind kind = {inference, threads, len};
+    struct workspace *workspace = model_memory_take(inference->memory, &kind, threads == 1);
 
-    if (!added)
-        return NULL;
-    if (atomic_compare_exchange_strong(link, &found, added))
-        return added;
-    free(added);
-    return found;
-}
+    if (!workspace || workspace->scratch)
+        return workspace;
+    const struct nn_pool_config loops = layer_lease_config(&workspace->lease, threads);
 
-/* Takes the first of a list that is free.  NULL: `most` are taken, or there is no memory. */
-static struct caller *take_caller(_Atomic(struct caller *) *link, uint32_t most)
-{
-    for (uint32_t idx = 0; idx < most; idx++) {
-        struct caller *caller = *link ? *link : add_caller(link);
-
-        if (!caller || !atomic_exchange(&caller->is_taken, true))
-            return caller;
-        link = &caller->next;
-    }
+    if (nn_inference_scratch_open(&workspace->scratch, inference->model,
+                                  threads > 1 ? &loops : NULL) == 0)
+        return workspace;
+    model_memory_return(inference->memory, workspace);
     return NULL;
-}
-
-static bool open_scratch(const struct inference *inference, struct caller *caller,
-                         const struct layer_threads *helpers)
-{
-    if (!helpers)
-        return nn_inference_scratch_open(&caller->scratch, inference->model, NULL) == 0;
-    const struct nn_pool_config loops = layer_lease_config(&caller->lease, helpers->pool_size);
-
-    return nn_inference_scratch_open(&caller->scratch, inference->model, &loops) == 0;
 }
 
 static uint32_t smaller(uint64_t a, uint64_t b)
@@ -199,23 +180,23 @@ static uint64_t tuned_threads(const struct inference *inference, uint64_t sample
 }
 
 /* Only lone samples are timed, since those are alike.  The caller has the pool. */
-static void run_timed(struct inference *inference, struct caller *caller, uint32_t threads_max,
-                      const float *sample, float *outputs)
+static void run_timed(struct inference *inference, struct workspace *workspace,
+                      uint32_t threads_max, const float *sample, float *outputs)
 {
     struct thread_tuner *tuner = &inference->tuner;
 
     if (inference->sample_threads == 0)
         thread_tuner_init(tuner, smaller(threads_max, FIRST_THREADS_MAX), threads_max);
-    caller->lease.wanted = tuner->current;
+    workspace->lease.wanted = tuner->current;
     const uint64_t started_ns = thread_clock_ns();
 
-    nn_inference_run(inference->weights, caller->scratch, sample, 1, outputs);
-    if (!caller->lease.has_rivals)
+    nn_inference_run(inference->weights, workspace->scratch, sample, 1, outputs);
+    if (!workspace->lease.has_rivals)
         thread_tuner_record(tuner, thread_clock_ns() - started_ns, 1);
     inference->sample_threads = tuner->chosen;
 }
 
-static void run_with_helpers(struct inference *inference, struct caller *caller,
+static void run_with_helpers(struct inference *inference, struct workspace *workspace,
                              const struct block *block, struct layer_threads *helpers,
                              const float *samples, float *outputs)
 {
@@ -224,12 +205,12 @@ static void run_with_helpers(struct inference *inference, struct caller *caller,
     const bool is_tuned = helpers->is_tuned && threads_max > 1;
     const uint64_t wanted = is_tuned ? tuned_threads(inference, block->m) : threads_max;
 
-    layer_lease_begin(&caller->lease, helpers, smaller(wanted, threads_max));
-    if (is_tuned && block->m == 1 && layer_lease_take_if_alone(&caller->lease))
-        run_timed(inference, caller, threads_max, samples, outputs);
+    layer_lease_begin(&workspace->lease, helpers, smaller(wanted, threads_max));
+    if (is_tuned && block->m == 1 && layer_lease_take_if_alone(&workspace->lease))
+        run_timed(inference, workspace, threads_max, samples, outputs);
     else
-        nn_inference_run(inference->weights, caller->scratch, samples, block->m, outputs);
-    layer_lease_end(&caller->lease);
+        nn_inference_run(inference->weights, workspace->scratch, samples, block->m, outputs);
+    layer_lease_end(&workspace->lease);
 }
 
 /* A caller that has helpers keeps at least one other thread from being a caller. */
@@ -238,41 +219,31 @@ static uint32_t helped_callers_max(uint32_t pool_size)
     return smaller(WORKSPACES_MAX / pool_size, (pool_size + 1) / 2);
 }
 
-double inference_helped_len(const struct nn_model *model, uint32_t pool_size)
+static size_t helped_len(struct inference *inference, uint32_t pool_size)
 {
-    if (pool_size == 1)
-        return 0;
-    return helped_callers_max(pool_size) * (double)nn_inference_scratch_bytes(model, pool_size);
+    if (inference->helped_lens[pool_size] == 0)
+        inference->helped_lens[pool_size] = nn_inference_scratch_bytes(inference->model, pool_size);
+    return inference->helped_lens[pool_size];
 }
 
-/* NULL: it is to compute alone. */
-static struct caller *take_helped_caller(struct inference *inference, const struct block *block,
-                                         const struct layer_threads *helpers)
+/* false: it is to compute alone. */
+static bool run_if_helped(struct inference *inference, const struct block *block,
+                          struct layer_threads *helpers, const float *samples, float *outputs)
 {
     if (!helpers || inference_threads_max(block) == 1 || layer_threads_expected(helpers) == 1)
-        return NULL;
-    const uint32_t most = helpers->is_nested ? helped_callers_max(helpers->pool_size) : 1;
-    struct caller *caller = take_caller(&inference->helped_callers, most);
-
-    if (!caller || caller->scratch || open_scratch(inference, caller, helpers))
-        return caller;
-    caller->is_taken = false;
-    return NULL;
-}
-
-static bool run_alone(struct inference *inference, const struct block *block, const float *samples,
-                      float *outputs)
-{
-    struct caller *caller = take_caller(&inference->lone_callers, UINT32_MAX);
-
-    if (!caller)
         return false;
-    const bool has_scratch = caller->scratch || open_scratch(inference, caller, NULL);
+    const uint32_t size = helpers->pool_size;
+    const uint32_t most = helpers->is_nested ? helped_callers_max(size) : 1;
+    struct workspace *workspace = NULL;
 
-    if (has_scratch)
-        nn_inference_run(inference->weights, caller->scratch, samples, block->m, outputs);
-    caller->is_taken = false;
-    return has_scratch;
+    if (++inference->helped_callers <= most)
+        workspace = take_workspace(inference, size, helped_len(inference, size));
+    if (workspace) {
+        run_with_helpers(inference, workspace, block, helpers, samples, outputs);
+        model_memory_return(inference->memory, workspace);
+    }
+    inference->helped_callers--;
+    return workspace != NULL;
 }
 
 bool inference_run(struct inference *inference, const struct block *block,
@@ -281,11 +252,13 @@ bool inference_run(struct inference *inference, const struct block *block,
     if (nn_model_inputs(inference->model) != block->k ||
         nn_model_outputs(inference->model) != block->n)
         return false;
-    struct caller *caller = take_helped_caller(inference, block, helpers);
+    if (run_if_helped(inference, block, helpers, samples, outputs))
+        return true;
+    struct workspace *workspace = take_workspace(inference, 1, inference->lone_len);
 
-    if (!caller)
-        return run_alone(inference, block, samples, outputs);
-    run_with_helpers(inference, caller, block, helpers, samples, outputs);
-    caller->is_taken = false;
+    if (!workspace)
+        return false;
+    nn_inference_run(inference->weights, workspace->scratch, samples, block->m, outputs);
+    model_memory_return(inference->memory, workspace);
     return true;
 }

@@ -4,7 +4,7 @@
 
 /* Applying a model, which is packed into one span of bytes so that it travels like a matrix. */
 
-#include <blocks/layer_threads.h>
+#include <blocks/model_memory.h>
 #include <cluster/proto/blocks.h>
 #include <nn/nn.h>
 
@@ -31,8 +31,9 @@ uint32_t inference_threads_max(const struct block *block);
 double inference_speedup(const struct block *block, double threads);
 
 /*
- * A model that is ready to run: its weights in the order of the kernels, and the activations of as
- * many callers as it has had at one time.  All threads of a process share it.
+ * A model that is ready to run: its weights in the order of the kernels, and workspaces for the
+ * activations of its callers, within a budget that models may share.  All threads of a process
+ * share it.
  *
  * It is never looked up by an address or a hash.  Whoever owns the weights also owns it, and frees
  * it before they change.
@@ -41,18 +42,21 @@ struct inference;
 
 /* Both borrow their arguments.  NN_ENOMEM; for the second also NN_EINVAL: the bytes are no model.
  */
-int inference_open(struct inference **out, const struct nn_model *model, const float *weights);
-int inference_open_packed(struct inference **out, const struct packed_model *packed, size_t len);
+int inference_open(struct inference **out, const struct nn_model *model, const float *weights,
+                   struct model_memory *memory);
+int inference_open_packed(struct inference **out, const struct packed_model *packed, size_t len,
+                          struct model_memory *memory);
 void inference_free(struct inference *inference);
 
 /* The bytes of its own copy of the weights. */
 size_t inference_len(const struct inference *inference);
 
-/* The most bytes that the callers of one model take for the sake of their helpers. */
-double inference_helped_len(const struct nn_model *model, uint32_t pool_size);
+/* The bytes that one caller needs at least. */
+size_t inference_workspace_len(const struct inference *inference);
 
-/* outputs (m, n) of samples (m, k).  Any number of threads may call it at once, but all with the
- * same `helpers`, which may be NULL.  false: out of memory, or the model does not fit the block. */
+/* outputs (m, n) of samples (m, k).  Any number of threads may call it at once, and may wait
+ * for each other's memory.  `helpers` may be NULL, and only one of them may be tuned.  false: out
+ * of memory, or the model does not fit the block. */
 bool inference_run(struct inference *inference, const struct block *block,
                    struct layer_threads *helpers, const float *samples, float *outputs);
 

@@ -3,6 +3,7 @@
 
 #include <cluster/util/numbers.h>
 
+#include <fenv.h>
 #include <stdatomic.h>
 
 static bool take_pool(struct layer_lease *lease)
@@ -21,6 +22,31 @@ uint32_t layer_threads_expected(const struct layer_threads *threads)
     const uint32_t idle = other_tiles < threads->count ? threads->count - other_tiles : 1;
 
     return min32(idle, threads->pool_size);
+}
+
+struct loop {
+    thread_part_fn *fn;
+    void *arg;
+};
+
+static void run_in_mode_of_models(void *arg, uint32_t part, uint32_t thread)
+{
+    const struct loop *loop = arg;
+    fenv_t mode;
+
+    fegetenv(&mode);
+    nn_thread_init();
+    loop->fn(loop->arg, part, thread);
+    fesetenv(&mode);
+}
+
+void layer_threads_run(const struct layer_threads *threads, uint32_t parts, thread_part_fn *fn,
+                       void *arg)
+{
+    if (threads->keeps_denormals)
+        thread_pool_run(threads->pool, parts, run_in_mode_of_models, &(struct loop){fn, arg});
+    else
+        thread_pool_run(threads->pool, parts, fn, arg);
 }
 
 /* For a caller outside the pool, between its loops. */
@@ -50,7 +76,7 @@ static uint32_t available(void *context)
 static void run_parts(const struct layer_lease *lease, uint32_t parts, nn_part_fn *fn, void *arg)
 {
     if (lease->is_shared) {
-        thread_pool_run(lease->threads->pool, parts, fn, arg);
+        layer_threads_run(lease->threads, parts, fn, arg);
         return;
     }
     for (uint32_t part = 0; part < parts; part++)

@@ -21,9 +21,10 @@
 struct layer_threads {
     struct thread_pool *pool; /* borrowed; its limit is changed */
     uint32_t pool_size;
-    uint32_t count; /* that may compute at one time, with the callers */
-    bool is_tuned;  /* the user has not named that number */
-    bool is_nested; /* the callers are parts of a loop of the pool */
+    uint32_t count;       /* that may compute at one time, with the callers */
+    bool is_tuned;        /* the user has not named that number */
+    bool is_nested;       /* the callers are parts of a loop of the pool */
+    bool keeps_denormals; /* the pool's threads have not called nn_thread_init */
 
     _Atomic uint32_t tiles; /* being computed outside the pool, as counted by the owner */
     _Atomic bool is_taken;  /* by a lease */
@@ -31,6 +32,10 @@ struct layer_threads {
 
 /* The threads that a caller could use now, including itself. */
 uint32_t layer_threads_expected(const struct layer_threads *threads);
+
+/* thread_pool_run, with the floating-point mode of nn_thread_init in each part. */
+void layer_threads_run(const struct layer_threads *threads, uint32_t parts, thread_part_fn *fn,
+                       void *arg);
 
 /* One caller's use of the threads, for one batch of samples. */
 struct layer_lease {

@@ -8,3 +8,9 @@ target_link_libraries(gradwire_compute PRIVATE blocks gradwire_options)
 target_link_options(gradwire_compute PRIVATE LINKER:--exclude-libs,ALL LINKER:--as-needed)
 set_target_properties(gradwire_compute PROPERTIES
   C_VISIBILITY_PRESET hidden LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/lib)
+
+# Predictions.  They read no files of samples, so the library takes the readers of the core build.
+# Otherwise it would bring the system's image libraries into a process that has its own.
+target_sources(gradwire_compute PRIVATE predict.c ../nn/src/io/image_absent.c ../nn/src/io/npz_absent.c)
+set_source_files_properties(predict.c PROPERTIES COMPILE_DEFINITIONS _GNU_SOURCE)
+target_link_libraries(gradwire_compute PRIVATE coordinator_run m)

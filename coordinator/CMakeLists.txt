@@ -2,6 +2,11 @@
 #
 # gradwire-coordinator.  coordinator_core is the part without sockets, files and clocks: tests and
 # the simulator link it too.
+
+# compute/ takes the code of `predict` into a shared library.
+set(CMAKE_POSITION_INDEPENDENT_CODE ON)
+set(CMAKE_C_VISIBILITY_PRESET hidden)
+
 add_library(coordinator_core STATIC
   membership/inspection.c membership/members.c membership/patience.c membership/unreached.c
   job/lifecycle.c job/plan_layout.c job/planner.c job/tasks.c
@@ -119,7 +124,7 @@ add_library(coordinator_run STATIC start_node_script.c
   setup/rarity.c setup/table_parts.c setup/tuning.c setup/untrained.c
   run/ending.c run/result.c run/resume.c run/session.c run/training.c
   serve/dispatch_budget.c serve/dispatch_loop.c inference/dataset_outputs.c inference/prediction.c
-  inference/prediction_array.c inference/probabilities.c
+  inference/loaded_model.c inference/prediction_array.c inference/probabilities.c
   run/advice.c run/auto_switch.c run/closing.c run/safeguards.c
   matmul/advice.c matmul/failure.c matmul/input_file.c matmul/journal_writer.c matmul/matmul.c matmul/operands.c
   matmul/earlier_work.c matmul/input_hasher.c matmul/match_files.c matmul/match_formats.c matmul/output_file.c

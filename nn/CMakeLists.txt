@@ -111,6 +111,7 @@ add_library(nn STATIC
   src/loader/quantiles.c
   src/loader/ranges.c
   src/loader/robust.c
+  src/loader/rows.c
   src/loader/scaling.c
   src/loader/source.c
   src/loader/split.c
@@ -168,6 +169,9 @@ add_library(nn STATIC
   src/model/spec.c
   src/io/table.c
   src/base/thread.c)
+
+# These have loops over all values of a table.
+set_source_files_properties(src/io/array.c src/loader/ranges.c src/loader/rows.c PROPERTIES COMPILE_OPTIONS -O3)
 
 target_include_directories(nn PUBLIC
   $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/include>

@@ -303,13 +303,17 @@ static void divide(struct budget *budget, const struct machine_limits *machine,
     budget->spare_threads = count_spare_stacks(machine, demand, budget->threads);
     lower_to_count(budget, machine, demand, BUDGET_USER_THREADS);
     lower_to_count(budget, machine, demand, BUDGET_CGROUP_THREADS);
+    struct demand all = *demand;
+
+    if (demand->calls_blas) {
+        budget->blas_callers = count_callers(machine, demand, budget->threads);
+        all.unused_len += (double)(budget->blas_callers - budget->threads) * BUDGET_BLAS_BUFFER_LEN;
+    }
+    const double heap_len = heap_allowed(machine, &all, budget->threads);
+
+    budget->heap_len = (uint64_t)fmin(heap_len, 0x1p62);
     if (!demand->calls_blas)
         return;
-
-    budget->blas_callers = count_callers(machine, demand, budget->threads);
-    struct demand all = *demand;
-    all.unused_len += (double)(budget->blas_callers - budget->threads) * BUDGET_BLAS_BUFFER_LEN;
-    const double heap_len = heap_allowed(machine, &all, budget->threads);
     if (demand->is_coordinator)
         divide_for_coordinator(budget, demand, fmax(heap_len, MATRIX_LEN_MIN));
     else

@@ -61,6 +61,7 @@ struct budget {
     uint32_t blas_callers;
     uint32_t heap_arenas; /* of malloc; 0: any number */
     uint64_t scratch_len; /* for all threads together, if their tiles need much of it */
+    uint64_t heap_len;    /* all that those threads may allocate, beside the fixed demand */
 
     /* A node's panels and results, and the part of them that is not for cached matrices. */
     uint64_t matrix_len, working_len;

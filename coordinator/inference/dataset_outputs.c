@@ -1,13 +1,9 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/inference/dataset_outputs.h>
 
-#include <blocks/elements.h>
-#include <blocks/inference.h>
 #include <cluster/util/budget.h>
 #include <cluster/util/cpu_group.h>
 #include <cluster/util/text.h>
-#include <coordinator/job/lifecycle.h>
-#include <nn/internal/inference.h>
 #include <nn/internal/target_rows.h>
 
 #include <inttypes.h>
@@ -17,192 +13,191 @@
 
 enum {
     BATCH_VALUES_MAX = 1 << 20, /* of the inputs of a batch */
+    BATCH_VALUES_MIN = 1 << 15, /* of its inputs and outputs, so that threads rarely meet */
     BATCHES_PER_THREAD = 4      /* so that slow cores take fewer */
 };
 
-struct pass {
-    const struct setup *setup;
-    dataset_outputs_fn *receive;
-    void *context;
+/* A pass on its way. */
+struct run {
+    const struct dataset_pass *pass;
+    struct layer_threads *helpers;
+    struct nn_normalize normalize;
     bool restores_targets;
-    struct block block; /* of all samples */
-    uint64_t batch;     /* samples */
-    struct inference *model;
-    struct layer_threads helpers;
-    struct cpu_group group;
-    float *memory[THREAD_POOL_MAX]; /* of each thread, once it has a batch */
+    uint64_t batch;                 /* samples */
+    float *memory[THREAD_POOL_MAX]; /* of each thread that has had a batch: inputs, then outputs */
     _Atomic bool has_failed;
     _Atomic uint64_t first_not_finite; /* the sample; UINT64_MAX: there is none */
 };
 
-/* A thread's memory holds the inputs of a batch in two layouts, and then its outputs. */
-static size_t input_floats(const struct pass *pass)
+static uint64_t largest_batch(const struct block *block)
 {
-    return 2 * pass->batch * pass->block.k;
+    const double width = (double)(block->k + block->n);
+    const double usual = INFERENCE_BATCH * ceil(BATCH_VALUES_MIN / width / INFERENCE_BATCH);
+
+    return (uint64_t)fmax(1,
+                          fmin(fmin(usual, (double)block->m), BATCH_VALUES_MAX / (double)block->k));
 }
 
-static size_t thread_floats(const struct pass *pass)
+uint32_t dataset_pass_fit(const struct dataset_pass *pass, const struct machine_limits *machine,
+                          uint32_t given, struct model_memory *memory)
 {
-    return input_floats(pass) + pass->batch * pass->block.n;
-}
-
-static bool fit_the_machine(const struct pass *pass, const struct machine_limits *machine,
-                            uint32_t threads)
-{
-    const struct nn_model *model = pass->setup->model;
-    const double batch_len = (double)thread_floats(pass) * sizeof(float);
-    const struct demand demand = {.threads = threads,
-                                  .fixed_len = inference_helped_len(model, threads),
+    const struct block *block = &pass->block;
+    const double batch_len = (double)(largest_batch(block) * (block->k + block->n) * sizeof(float));
+    const uint32_t wanted = budget_for(machine, &(struct demand){.threads = given}).wanted;
+    const struct demand demand = {.threads = (uint32_t)fmin(wanted, inference_threads_max(block)),
                                   .thread_len =
-                                      batch_len + (double)nn_inference_scratch_bytes(model, 1)};
+                                      batch_len + (double)inference_workspace_len(pass->model)};
+    const struct budget budget = budget_for(machine, &demand);
 
-    return budget_for(machine, &demand).threads == threads;
-}
-
-/* As many as the machine has space for, and the work is worth. */
-static uint32_t fit_threads(const struct pass *pass, uint32_t given)
-{
-    const struct machine_limits machine = machine_here();
-    const uint32_t wanted = budget_for(&machine, &(struct demand){.threads = given}).wanted;
-    uint32_t threads = (uint32_t)fmin(wanted, inference_threads_max(&pass->block));
-
-    while (threads > 1 && !fit_the_machine(pass, &machine, threads))
-        threads -= (threads + 7) / 8;
-    return threads;
-}
-
-/* If they cannot all start, it tries half as many. */
-static bool open_threads(struct pass *pass, uint32_t given)
-{
-    struct layer_threads *helpers = &pass->helpers;
-    const uint32_t fitting = fit_threads(pass, given);
-
-    cpu_group_join(&pass->group);
-    const uint32_t allowed = given > 0 ? fitting : cpu_group_allows(&pass->group, fitting);
-
-    cpu_group_use(&pass->group, allowed);
-    for (uint32_t count = allowed; count > 0; count /= 2) {
-        if (thread_pool_open(&helpers->pool, count, nn_thread_init) == 0) {
-            helpers->pool_size = helpers->count = count;
-            return true;
-        }
-    }
-    return false;
-}
-
-/* Returns the samples (count, inputs). */
-static const float *gather(const struct pass *pass, uint64_t first, size_t count, float *memory)
-{
-    const size_t inputs = pass->block.k, row_len = count * sizeof(float);
-    float *by_sample = memory + count * inputs;
-    uint64_t ids[INFERENCE_BATCH];
-
-    for (size_t i = 0; i < count; i++)
-        ids[i] = first + i;
-    nn_dataset_gather(pass->setup->test, &pass->setup->normalize, ids, count, memory, NULL);
-    if (count == 1)
-        return memory;
-    elements_transpose(&(struct panel){0, inputs, row_len, row_len}, memory, false, by_sample,
-                       inputs * sizeof(float));
-    return by_sample;
+    model_memory_set_limit(memory,
+                           (size_t)fmax(0, (double)budget.heap_len - budget.threads * batch_len));
+    return budget.threads > 0 ? budget.threads : 1;
 }
 
 /* The error names the first such sample, whichever thread finds one first. */
-static bool check_finite(struct pass *pass, uint64_t first, size_t count, const float *outputs)
+static bool check_finite(struct run *run, uint64_t first, size_t count, const float *values,
+                         size_t width)
 {
-    const size_t width = pass->block.n;
-    uint64_t known = pass->first_not_finite;
+    uint64_t known = run->first_not_finite;
     size_t idx = 0;
 
-    if (nn_all_finite(outputs, count * width))
+    if (nn_all_finite(values, count * width))
         return true;
-    while (nn_all_finite(outputs + idx * width, width))
+    while (idx + 1 < count && nn_all_finite(values + idx * width, width))
         idx++;
     while (first + idx < known &&
-           !atomic_compare_exchange_weak(&pass->first_not_finite, &known, first + idx))
+           !atomic_compare_exchange_weak(&run->first_not_finite, &known, first + idx))
         continue;
     return false;
 }
 
-static bool run_batch(struct pass *pass, uint64_t first, uint32_t thread)
+static bool run_batch(struct run *run, uint64_t done, uint32_t thread)
 {
-    struct layer_threads *helpers = pass->helpers.count > 1 ? &pass->helpers : NULL;
+    const struct dataset_pass *pass = run->pass;
+    const uint64_t first = pass->first + done;
     struct block block = pass->block;
 
-    block.m = block.m - first < pass->batch ? block.m - first : pass->batch;
-    if (!pass->memory[thread])
-        pass->memory[thread] = nn_floats(thread_floats(pass));
-    if (!pass->memory[thread])
+    block.m = block.m - done < run->batch ? block.m - done : run->batch;
+    if (!run->memory[thread])
+        run->memory[thread] = nn_floats(run->batch * (block.k + block.n));
+    if (!run->memory[thread])
         return false;
-    const float *samples = gather(pass, first, block.m, pass->memory[thread]);
-    float *outputs = pass->memory[thread] + input_floats(pass);
+    const float *samples =
+        nn_dataset_rows(pass->data, &run->normalize, first, block.m, run->memory[thread]);
+    float *outputs = run->memory[thread] + run->batch * block.k;
 
-    if (!inference_run(pass->model, &block, helpers, samples, outputs))
+    if (!samples || !inference_run(pass->model, &block, run->helpers, samples, outputs))
         return false;
-    if (pass->restores_targets)
+    if (run->restores_targets)
         nn_schema_restore_rows(pass->setup->schema, outputs, block.m, block.n);
-    if (!check_finite(pass, first, block.m, outputs))
+    /* Standardizing a huge value can overflow, and a ReLU might hide that. */
+    const bool has_finite_samples = check_finite(run, first, block.m, samples, block.k);
+
+    if (!check_finite(run, first, block.m, outputs, block.n) || !has_finite_samples)
         return true; /* earlier batches still have to be checked */
     return pass->receive(pass->context, first, block.m, outputs);
 }
 
 static void run_part(void *arg, uint32_t part, uint32_t thread)
 {
-    struct pass *pass = arg;
-    const uint64_t first = part * pass->batch;
+    struct run *run = arg;
+    const uint64_t done = part * run->batch;
+    const bool is_needed = !run->has_failed && run->pass->first + done < run->first_not_finite;
 
-    if (!pass->has_failed && first < pass->first_not_finite && !run_batch(pass, first, thread))
-        pass->has_failed = true;
+    if (is_needed && !run_batch(run, done, thread))
+        run->has_failed = true;
 }
 
 /* Threads that find no batch left help with the layers of the others. */
-static void run_batches(struct pass *pass)
+static void run_batches(struct run *run, uint32_t threads)
 {
-    const uint64_t samples = pass->block.m;
-    const uint32_t threads = pass->helpers.count;
+    const uint64_t samples = run->pass->block.m;
     const double even_batch = floor((double)samples / (BATCHES_PER_THREAD * threads));
 
     if (threads > 1)
-        pass->batch = (uint64_t)fmax(1, fmin((double)pass->batch, even_batch));
-    const uint64_t batches = (samples + pass->batch - 1) / pass->batch;
+        run->batch = (uint64_t)fmax(1, fmin((double)run->batch, even_batch));
+    const uint64_t batches = (samples + run->batch - 1) / run->batch;
 
     assert(batches <= UINT32_MAX);
-    pass->helpers.is_nested = batches > 1;
-    thread_pool_run(pass->helpers.pool, (uint32_t)batches, run_part, pass);
+    if (run->helpers) {
+        run->helpers->is_nested = batches > 1;
+        layer_threads_run(run->helpers, (uint32_t)batches, run_part, run);
+        return;
+    }
+    for (uint32_t part = 0; part < batches; part++)
+        run_part(run, part, 0);
+}
+
+static int lack_memory(struct nn_error *error)
+{
+    text_format(error->text, sizeof error->text, "not enough memory to predict");
+    return EXIT_OTHER;
+}
+
+int dataset_pass_run(const struct dataset_pass *pass, struct layer_threads *helpers,
+                     struct nn_error *error)
+{
+    const struct nn_schema *schema = pass->setup->schema;
+    const uint32_t threads = helpers ? helpers->count : 1;
+    struct run run = {.pass = pass,
+                      .helpers = helpers,
+                      .normalize = setup_normalize(pass->setup, nn_dataset_element(pass->data)),
+                      .restores_targets =
+                          nn_schema_scales_targets(schema) || nn_schema_has_log_targets(schema),
+                      .batch = largest_batch(&pass->block),
+                      .first_not_finite = UINT64_MAX};
+
+    run_batches(&run, threads);
+    for (uint32_t i = 0; i < threads; i++)
+        nn_floats_free(run.memory[i]);
+    if (run.has_failed)
+        return lack_memory(error);
+    if (run.first_not_finite == UINT64_MAX)
+        return EXIT_DONE;
+    text_format(error->text, sizeof error->text,
+                "the output for row %" PRIu64 " is not finite; check the size of its values",
+                run.first_not_finite + 1);
+    return EXIT_NUMERIC;
+}
+
+/* If they cannot all start, it tries half as many. */
+static void open_threads(struct layer_threads *helpers, uint32_t allowed)
+{
+    for (uint32_t count = allowed; count > 1 && !helpers->pool; count /= 2) {
+        if (thread_pool_open(&helpers->pool, count, nn_thread_init) == 0)
+            helpers->pool_size = helpers->count = count;
+    }
 }
 
 int dataset_outputs(const struct setup *setup, const float *weights, uint32_t threads,
                     struct nn_error *error, dataset_outputs_fn *receive, void *context)
 {
     const size_t weights_len = nn_model_parameters(setup->model) * sizeof(float);
-    struct pass pass = {.setup = setup,
-                        .receive = receive,
-                        .context = context,
-                        .block = inference_block(setup->model, weights_len),
-                        .first_not_finite = UINT64_MAX};
+    struct dataset_pass pass = {.setup = setup,
+                                .data = setup->test,
+                                .block = inference_block(setup->model, weights_len),
+                                .receive = receive,
+                                .context = context};
+    struct layer_threads helpers = {.pool = NULL};
+    struct model_memory memory;
+    struct cpu_group group;
 
-    pass.restores_targets =
-        nn_schema_scales_targets(setup->schema) || nn_schema_has_log_targets(setup->schema);
     pass.block.m = nn_dataset_count(setup->test);
-    pass.batch = (uint64_t)fmax(1, fmin(INFERENCE_BATCH, BATCH_VALUES_MAX / (double)pass.block.k));
-    const bool is_open =
-        inference_open(&pass.model, setup->model, weights) == 0 && open_threads(&pass, threads);
+    model_memory_init(&memory, 0);
+    if (inference_open(&pass.model, setup->model, weights, &memory) < 0)
+        return lack_memory(error);
+    const struct machine_limits machine = machine_here();
+    const uint32_t fitting = dataset_pass_fit(&pass, &machine, threads, &memory);
 
-    if (is_open)
-        run_batches(&pass);
-    cpu_group_leave(&pass.group);
-    thread_pool_free(pass.helpers.pool);
-    for (uint32_t i = 0; i < pass.helpers.count; i++)
-        nn_floats_free(pass.memory[i]);
+    cpu_group_join(&group);
+    const uint32_t allowed = threads > 0 ? fitting : cpu_group_allows(&group, fitting);
+
+    cpu_group_use(&group, allowed);
+    open_threads(&helpers, allowed);
+    const int code = dataset_pass_run(&pass, helpers.pool ? &helpers : NULL, error);
+
+    cpu_group_leave(&group);
+    thread_pool_free(helpers.pool);
     inference_free(pass.model);
-    if (!is_open || pass.has_failed) {
-        text_format(error->text, sizeof error->text, "not enough memory to predict");
-        return EXIT_OTHER;
-    }
-    if (pass.first_not_finite == UINT64_MAX)
-        return EXIT_DONE;
-    text_format(error->text, sizeof error->text,
-                "the output for row %" PRIu64 " is not finite; check the size of its values",
-                pass.first_not_finite + 1);
-    return EXIT_NUMERIC;
+    return code;
 }

@@ -78,9 +78,9 @@ static void on_metadata(void *models, struct http_request *http)
     struct model_version *version = models_acquire(models, model);
     reply_json(http,
                json_pack("{sss[s]sssosos{ss}}", "name", model->name, "versions", "1", "platform",
-                         "gradwire", "inputs", model_inputs_describe(&version->setup), "outputs",
-                         model_outputs_describe(&version->setup), "parameters", "weights_xxh3",
-                         version->hash));
+                         "gradwire", "inputs", model_inputs_describe(&version->loaded.setup),
+                         "outputs", model_outputs_describe(&version->loaded.setup), "parameters",
+                         "weights_xxh3", version->hash));
     models_release(version);
 }
 
@@ -143,8 +143,8 @@ static bool write_response(FILE *file, FILE *binary, struct exchange *exchange)
         json_decref(note);
     }
     json_write_close(&json, JSON_AS_OBJECT);
-    ok = ok ? model_outputs_write(&exchange->version->setup, request, exchange->batch.outputs,
-                                  &json, binary)
+    ok = ok ? model_outputs_write(&exchange->version->loaded.setup, request,
+                                  exchange->batch.outputs, &json, binary)
             : infer_no_memory(request);
     json_write_close(&json, JSON_AS_OBJECT);
     json_write_flush(&json);
@@ -204,7 +204,7 @@ static void add_note_headers(struct exchange *exchange)
 
 static bool respond(struct exchange *exchange)
 {
-    const struct setup *setup = &exchange->version->setup;
+    const struct setup *setup = &exchange->version->loaded.setup;
     const char *accept = http_header(exchange->http, "Accept");
     size_t len = 0;
 
@@ -225,7 +225,7 @@ static bool compute(struct exchange *exchange)
 {
     struct model_version *version = exchange->version;
     struct batch_request *batch = &exchange->batch;
-    float *samples = model_inputs_read(&version->setup, &exchange->request, exchange->notes);
+    float *samples = model_inputs_read(&version->loaded.setup, &exchange->request, exchange->notes);
 
     if (!samples)
         return false;
@@ -245,7 +245,7 @@ static bool compute(struct exchange *exchange)
 static bool infer(struct models *models, struct exchange *exchange)
 {
     const size_t width = exchange->version->batcher.block.k + exchange->version->batcher.block.n;
-    const struct request_body body = {models, &exchange->version->setup, exchange->http,
+    const struct request_body body = {models, &exchange->version->loaded.setup, exchange->http,
                                       INFER_VALUES_MAX / width, exchange->notes};
     struct infer_request *request = &exchange->request;
 

@@ -3,7 +3,7 @@
 
 #include <cluster/util/bytes.h>
 #include <cluster/util/text.h>
-#include <coordinator/setup/datasets.h>
+#include <coordinator/inference/loaded_model.h>
 
 #include <inttypes.h>
 #include <math.h>
@@ -208,18 +208,6 @@ bool model_inputs_has_columns(const struct setup *setup)
     return nn_schema_next_feature(setup->schema, &at, &feature);
 }
 
-struct nn_data_options model_inputs_options(const struct setup *setup)
-{
-    struct nn_data_options options = datasets_options(&setup->config);
-
-    options.input = nn_model_shape(setup->model);
-    options.split.fraction = 0;
-    options.csv = (struct nn_csv){.encoding = options.csv.encoding,
-                                  .missing = options.csv.missing,
-                                  .is_unchecked = options.csv.is_unchecked};
-    return options;
-}
-
 /* The loader takes no empty array, so the size of a sample is checked here. */
 static bool check_empty_array(const struct setup *setup, struct infer_request *request)
 {
@@ -242,7 +230,7 @@ static bool load(const struct setup *setup, struct infer_request *request, struc
 {
     struct nn_contents contents = {.format = is_array(setup, request) ? NN_ARRAYS : NN_TABLE,
                                    .name = "inputs"};
-    struct nn_data_options options = model_inputs_options(setup);
+    struct nn_data_options options = loaded_model_options(setup);
     struct nn_data data = {.samples = NULL};
     struct nn_error error;
     char *bytes = NULL;

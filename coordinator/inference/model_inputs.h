@@ -16,9 +16,6 @@ json_t *model_inputs_describe(const struct setup *setup);
 /* Was the model trained on a table? */
 bool model_inputs_has_columns(const struct setup *setup);
 
-/* As `predict` has them: a table's layout is detected. */
-struct nn_data_options model_inputs_options(const struct setup *setup);
-
 /* Returns (request->samples, model inputs) for free(), or NULL with the request's failure.  Loads
  * the tensors, unless the request is a file. */
 float *model_inputs_read(const struct setup *setup, struct infer_request *request,

@@ -9,34 +9,27 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-static int read_version(struct model_version *version, const char *dir, struct nn_error *error)
+static int read_version(struct models *models, struct model_version *version, const char *dir,
+                        struct nn_error *error)
 {
-    struct setup *setup = &version->setup;
-    char weights[PATH_MAX];
-    size_t len;
+    struct loaded_model *loaded = &version->loaded;
+    char config[PATH_MAX], weights[PATH_MAX];
 
     text_format(weights, sizeof weights, "%s/model.safetensors", dir);
-    text_format(version->config_path, sizeof version->config_path, "%s/config.json", dir);
+    text_format(config, sizeof config, "%s/config.json", dir);
     if (access(weights, R_OK) < 0) {
         text_format(error->text, sizeof error->text, "%s: %s; expected a finished run's directory",
                     errno == ENOTDIR ? dir : weights, strerror(errno));
         return -1;
     }
-    if (setup_model(setup, version->config_path, NULL, 0, NULL) != 0) {
-        text_format(error->text, sizeof error->text, "%s", setup->why);
+    if (loaded_model_read_config(loaded, config, error) < 0 ||
+        loaded_model_read_weights(loaded, weights, &models->memory, error) < 0)
         return -1;
-    }
-    const size_t parameters = nn_model_parameters(setup->model);
-    version->packed =
-        packed_model_new(parameters, setup->config.model, setup->config.model_len, &len);
-    if (!version->packed || datasets_open_schema(setup, weights, error) < 0 ||
-        nn_safetensors_read(weights, setup->model, version->packed->weights, error) < 0)
-        return -1;
-    nn_weights_hash(version->packed->weights, parameters, version->hash);
-    version->batcher.packed = version->packed;
-    version->batcher.block = inference_block(setup->model, len);
-    text_format(error->text, sizeof error->text, "not enough memory");
-    return inference_open(&version->batcher.model, setup->model, version->packed->weights);
+    nn_weights_hash(loaded->packed->weights, loaded->packed->parameters, version->hash);
+    version->batcher.packed = loaded->packed;
+    version->batcher.block = loaded->block;
+    version->batcher.model = loaded->inference;
+    return 0;
 }
 
 /* Changes when one of the files of a model is replaced or rewritten. */
@@ -64,13 +57,13 @@ static uint64_t stamp_of(const char *dir)
 }
 
 /* All files must come from one run, so a symbolic link is followed only once. */
-static int read_consistently(struct model_version *version, const char *given,
-                             struct nn_error *error)
+static int read_consistently(struct models *models, struct model_version *version,
+                             const char *given, struct nn_error *error)
 {
     char resolved[PATH_MAX];
     const char *dir = realpath(given, resolved) ? resolved : given;
     const uint64_t stamp = stamp_of(dir);
-    const int err = read_version(version, dir, error);
+    const int err = read_version(models, version, dir, error);
 
     if (stamp_of(dir) == stamp)
         return err;
@@ -94,7 +87,7 @@ int models_load(struct models *models, struct served_model *model, char why[SETU
                                             .mutex = PTHREAD_MUTEX_INITIALIZER};
     }
     pthread_mutex_lock(&models->loading);
-    if (version && read_consistently(version, model->dir, &error) == 0) {
+    if (version && read_consistently(models, version, model->dir, &error) == 0) {
         pthread_mutex_lock(&models->mutex);
         unused = model->current;
         model->current = version;
@@ -113,6 +106,7 @@ int models_open(struct models *models, const char *const *specs, size_t count, b
 {
     pthread_mutex_init(&models->mutex, NULL);
     pthread_mutex_init(&models->loading, NULL);
+    model_memory_init(&models->memory, SIZE_MAX);
     sem_init(&models->decoders, 0, models->threads + 1);
     for (; models->count < count; models->count++) {
         struct served_model *model = &models->all[models->count];
@@ -131,7 +125,7 @@ int models_open(struct models *models, const char *const *specs, size_t count, b
         model->dir = given + len + 1;
         if (models_load(models, model, why) != 0)
             return EXIT_USAGE;
-        datasets_print_notes(&model->current->setup.notes, json);
+        datasets_print_notes(&model->current->loaded.setup.notes, json);
     }
     return 0;
 }
@@ -164,8 +158,6 @@ void models_release(struct model_version *version)
     if (!version || --version->users > 0)
         return;
     dispatch_loop_forget(version->batcher.loop, version->batcher.key);
-    inference_free(version->batcher.model);
-    setup_close(&version->setup);
-    free(version->packed);
+    loaded_model_close(&version->loaded);
     free(version);
 }

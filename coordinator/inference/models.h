@@ -6,17 +6,14 @@
  */
 
 #include <coordinator/inference/batcher.h>
-#include <coordinator/setup/setup.h>
+#include <coordinator/inference/loaded_model.h>
 
-#include <limits.h>
 #include <semaphore.h>
 
 enum { MODELS_MAX = 64 };
 
 struct model_version {
-    struct setup setup; /* with its model and schema, but no data */
-    char config_path[PATH_MAX];
-    struct packed_model *packed;
+    struct loaded_model loaded;
     char hash[17]; /* weights_xxh3 */
     struct batcher batcher;
     _Atomic uint32_t users;
@@ -38,6 +35,7 @@ struct models {
 
     struct served_model all[MODELS_MAX];
     size_t count;
+    struct model_memory memory;
     _Atomic bool is_ready; /* the nodes have joined */
     _Atomic size_t values; /* of the requests in progress */
     sem_t decoders;        /* a small file can take much memory, so few are read at once */

@@ -47,12 +47,20 @@ static size_t first_largest(const float *values, size_t count)
     return best;
 }
 
+/* The logits of the classes.  `both` is space for those of a binary model. */
+static const float *logits_of(const struct setup *setup, const float *outputs, float both[2])
+{
+    both[0] = -outputs[0];
+    both[1] = outputs[0];
+    return prediction_task(setup) == PREDICT_BINARY ? both : outputs;
+}
+
 size_t prediction_scores(const struct setup *setup, const float *outputs, float *scores)
 {
     const enum nn_loss_kind loss = nn_model_loss(setup->model);
-    const bool is_binary = prediction_task(setup) == PREDICT_BINARY;
-    const float both[] = {-outputs[0], outputs[0]}, *logits = is_binary ? both : outputs;
-    const size_t count = is_binary ? 2 : nn_model_outputs(setup->model);
+    float both[2];
+    const float *logits = logits_of(setup, outputs, both);
+    const size_t count = prediction_width(setup);
     const bool needs_best = prediction_has_classes(setup) || loss == NN_CROSS_ENTROPY;
     const size_t best = needs_best ? first_largest(logits, count) : 0;
 
@@ -65,30 +73,43 @@ size_t prediction_scores(const struct setup *setup, const float *outputs, float 
     return best;
 }
 
-/* Those that come before the scores.  The scores of a regression are its predictions. */
-static size_t answer_columns(const struct setup *setup)
+size_t prediction_answer_count(const struct setup *setup)
 {
-    if (prediction_has_classes(setup))
-        return 1;
-    return prediction_task(setup) == PREDICT_MULTILABEL ? prediction_width(setup) : 0;
+    return prediction_has_classes(setup) ? 1 : prediction_width(setup);
+}
+
+void prediction_answers(const struct setup *setup, const float *outputs, float *answers)
+{
+    const enum prediction_task task = prediction_task(setup);
+    const size_t count = prediction_width(setup);
+    float both[2];
+
+    if (task == PREDICT_REGRESSION) {
+        memcpy(answers, outputs, count * sizeof *answers);
+    } else if (task == PREDICT_MULTILABEL) {
+        for (size_t i = 0; i < count; i++)
+            answers[i] = outputs[i] > 0 ? 1.0f : 0.0f;
+    } else {
+        answers[0] = (float)first_largest(logits_of(setup, outputs, both), count);
+    }
 }
 
 size_t prediction_columns(const struct setup *setup)
 {
-    return answer_columns(setup) + prediction_width(setup);
+    const bool has_scores = prediction_task(setup) != PREDICT_REGRESSION;
+
+    return prediction_answer_count(setup) + (has_scores ? prediction_width(setup) : 0);
 }
 
 void prediction_numbers(const struct setup *setup, const float *outputs, float *row)
 {
-    const size_t answers = answer_columns(setup);
-    const size_t best = prediction_scores(setup, outputs, row + answers);
-
-    if (prediction_has_classes(setup)) {
-        row[0] = (float)best;
+    if (prediction_has_classes(setup)) { /* this finds the best class only once */
+        row[0] = (float)prediction_scores(setup, outputs, row + 1);
         return;
     }
-    for (size_t i = 0; i < answers; i++)
-        row[i] = outputs[i] > 0 ? 1.0f : 0.0f;
+    prediction_answers(setup, outputs, row);
+    if (prediction_task(setup) == PREDICT_MULTILABEL)
+        prediction_scores(setup, outputs, row + prediction_answer_count(setup));
 }
 
 static void write_name(struct csv_writer *csv, const char *prefix, const char *name, size_t idx)

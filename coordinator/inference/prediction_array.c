@@ -13,9 +13,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-/* Up to this, a float holds the index of every class. */
-enum { CLASSES_MAX = 1 << 24 };
-
 static int fail(const char *path, const char *reason, struct nn_error *error)
 {
     text_format(error->text, sizeof error->text, "%s: cannot be written: %s", path, reason);
@@ -46,7 +43,7 @@ int prediction_array_open(struct prediction_array *array, const struct setup *se
     char header[NN_NPY_HEADER_LEN];
     struct stat status;
 
-    if (prediction_has_classes(setup) && prediction_width(setup) > CLASSES_MAX)
+    if (prediction_has_classes(setup) && prediction_width(setup) > PREDICTION_CLASSES_MAX)
         return fail(path, "float32 cannot number so many classes; write CSV", error);
     if (stat(path, &status) == 0 && !S_ISREG(status.st_mode))
         return fail(path, "it exists and is not a regular file", error);

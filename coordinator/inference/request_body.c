@@ -47,7 +47,7 @@ static bool lists_inputs(const char *at, const char *end)
 static bool load_file(const struct request_body *body, struct infer_request *request,
                       struct nn_contents contents)
 {
-    struct nn_data_options options = model_inputs_options(body->setup);
+    struct nn_data_options options = loaded_model_options(body->setup);
     struct nn_data data = {.samples = NULL};
     struct nn_error error;
 

@@ -37,6 +37,7 @@ struct matrix {
     struct nn_error error; /* of preparing */
     struct uplink *uplink;
     struct matrix_engine engine;
+    struct model_memory workspaces; /* of the models in the store */
 
     struct panel_store store;
     struct panel_exchange exchange;
@@ -113,6 +114,7 @@ static struct node_job_error prepare(void *state, const struct message *welcome,
     const int err = matrix_engine_open(&matrix->engine, matrix->config, body, welcome->body_len,
                                        &matrix->error);
 
+    model_memory_init(&matrix->workspaces, matrix->engine.budget.scratch_len);
     return (struct node_job_error){.text = err < 0 ? matrix->error.text : NULL};
 }
 
@@ -200,7 +202,8 @@ static void load_model(struct job *job)
     struct stored_panel *panel = matrix->loading;
     const void *packed = panel->bytes;
 
-    matrix->failed = inference_open_packed(&panel->model, packed, panel->len) < 0;
+    matrix->failed =
+        inference_open_packed(&panel->model, packed, panel->len, &matrix->workspaces) < 0;
 }
 
 static double busy_threads(const struct matrix *matrix)

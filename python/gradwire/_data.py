@@ -2,10 +2,10 @@
 """Describes arrays and files as the `data.train` or `data.test` section of a configuration."""
 import os
 from pathlib import Path
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 import numpy as np
-from numpy.typing import ArrayLike
+from numpy.typing import ArrayLike, NDArray
 
 from ._coordinator import FilePath, Json
 from ._messages import reword
@@ -15,18 +15,21 @@ Data: TypeAlias = ArrayLike | FilePath
 _PATH_KEYS = ("images", "labels", "targets", "table", "folder", "image_root")
 
 
-def as_file(data: Data, path: Path) -> str:
-    """Saves an array as `path`. A file stays where it is."""
-    if isinstance(data, str | os.PathLike):
-        return os.path.abspath(data)
+def as_array(data: Data, name: str) -> NDArray[Any]:
     try:
         array = np.asarray(data)
         if array.dtype == object:  # as pandas gives for text
             array = array.astype(str if all(isinstance(value, str) for value in array.flat) else float)
     except (TypeError, ValueError) as error:
-        message = f"{path}: expected a rectangular array of numbers, or labels: {error}"
-        raise InputError(reword(message, [path.parent])) from None
-    np.save(path, array)
+        raise InputError(f"{name}: expected a rectangular array of numbers, or labels: {error}") from None
+    return array
+
+
+def as_file(data: Data, path: Path) -> str:
+    """Saves an array as `path`. A file stays where it is."""
+    if isinstance(data, str | os.PathLike):
+        return os.path.abspath(data)
+    np.save(path, as_array(data, reword(str(path), [path.parent])))
     return str(path)
 
 

@@ -5,6 +5,7 @@ Numeric columns stay in binary, and the others become CSV text. nn/src/table/num
 """
 import contextlib
 import datetime
+import io
 import itertools
 import json
 import os
@@ -12,7 +13,7 @@ import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, BinaryIO, Self
+from typing import Any, BinaryIO, NamedTuple, Self
 
 import numpy as np
 from numpy.typing import NDArray
@@ -125,6 +126,11 @@ def _write_text(file: BinaryIO, columns: Sequence[NDArray[Any]]) -> None:
         file.write(("\n".join(lines) + "\n").encode(errors="replace"))
 
 
+def _first_line(names: Sequence[str]) -> bytes:
+    line = re.sub("[\r\n]", " ", ",".join(map(_quoted, names)))
+    return f"{line}\n".encode(errors="replace")
+
+
 @contextlib.contextmanager
 def _tensor(file: BinaryIO, header: Json, name: str, dtype: str, shape: Sequence[int] = ()) -> Iterator[None]:
     """Enters what the block writes in the header. Without a shape, it is a vector of bytes."""
@@ -151,8 +157,7 @@ def write_frame(file: BinaryIO, names: Sequence[str], rows: int, numbers: Sequen
         with _tensor(file, header, "categories", "BOOL"):
             file.write(bytes(name in categorical for name in names))
     with _tensor(file, header, "text", "U8"):
-        first_line = re.sub("[\r\n]", " ", ",".join(map(_quoted, names)))
-        file.write(f"{first_line}\n".encode(errors="replace"))
+        file.write(_first_line(names))
         write_text()
     file.seek(0)
     file.write(_HEADER_BYTES.to_bytes(8, "little"))
@@ -260,12 +265,62 @@ class Frame:
         extended = Frame(self.names + names, self.columns + columns, self.categorical, count)
         return extended, key if len(key.encode()) < 256 else "last"
 
-    def write(self, path: Path) -> str:
+    def divided(self) -> tuple[list[NDArray[Any] | None], list[NDArray[Any]]]:
+        """Returns the columns with None for those that must become text, and then those."""
         if not self.rows:
             raise InputError(f"the data frame has {len(self.names)} columns and no rows; expected at least one of each")
         numbers = [column if exact_bytes(column) else None for column in self.columns]
-        others = [column for column, values in zip(self.columns, numbers, strict=True) if values is None]
+        return numbers, [column for column, values in zip(self.columns, numbers, strict=True) if values is None]
+
+    def write(self, path: Path) -> str:
+        numbers, others = self.divided()
         with open(path, "wb") as file:
             write_frame(file, self.names, self.rows, numbers, lambda: _write_text(file, others), self.answer_count,
                         self.categorical)
         return str(path)
+
+
+class FrameParts(NamedTuple):
+    """What the file of a frame holds, for a call in this process."""
+
+    numbers: NDArray[Any]  # (rows, numeric columns) of float32 or float64, contiguous in either order
+    is_number: bytes  # one for each column
+    text: bytes
+
+
+class FrameSplitter:
+    """Makes the parts of the tables that one model gets. `names` are the columns that it was trained on."""
+
+    def __init__(self, names: Sequence[str]) -> None:
+        self._names = list(names)
+        self._first_line = _first_line(names)
+        self._all_numbers = b"\1" * len(names)
+
+    def _as_matrix(self, data: Any) -> NDArray[Any] | None:
+        """Only for numbers in the trained columns. They need no work for each column, and floats usually no copy."""
+        if hasattr(data, "iloc") and is_frame(data) and data.columns.tolist() == self._names:
+            dtypes = set(data.dtypes.tolist())
+            if all(isinstance(dtype, np.dtype) and dtype.kind in "biuf" for dtype in dtypes):
+                data = data.to_numpy(np.result_type(*dtypes))
+                may_be_rounded = len(dtypes) > 1 and (np.abs(data) >= 2 ** 53).any()
+                if may_be_rounded:
+                    return None
+        if not isinstance(data, np.ndarray) or data.shape[1:] != (len(self._names),) or not data.size:
+            return None
+        item_bytes = exact_bytes(data)
+        matrix = np.asarray(data, f"f{item_bytes}") if item_bytes else None
+        return matrix if matrix is None or matrix.flags.forc else np.ascontiguousarray(matrix)
+
+    def split(self, data: Any) -> FrameParts | None:
+        """None unless `Frame.as_table` takes the data."""
+        if (matrix := self._as_matrix(data)) is not None:
+            return FrameParts(matrix, self._all_numbers, self._first_line)
+        if (frame := Frame.as_table(data, self._names)) is None:
+            return None
+        numbers, others = frame.divided()
+        present = [column for column in numbers if column is not None]
+        by_column = np.array(present, f"f{max(map(exact_bytes, present), default=4)}").reshape(len(present), frame.rows)
+        text = io.BytesIO()
+        text.write(_first_line(frame.names))
+        _write_text(text, others)
+        return FrameParts(by_column.T, bytes(column is not None for column in numbers), text.getvalue())

@@ -1,38 +1,97 @@
 # SPDX-License-Identifier: MIT
-"""Reads the .npy file of `gradwire-coordinator predict`, whose columns are the predictions and then the scores."""
+"""Predicts with the current weights of a `Model`.
+
+Arrays and data frames are computed in this process. A file or folder goes to `gradwire-coordinator predict`, because
+its reading may take long, may need decoders and converters, and would crash this process if the file were truncated.
+"""
+
+import operator
+import os
+import tempfile
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-from . import _labels
+from . import _data, _labels, _safetensors
+from ._coordinator import FilePath, Json, call, sets, write_config
+from ._data import Data
+from ._frames import FrameParts, FrameSplitter
+from ._loaded_model import LoadedModel
+from ._scratch import scratch_prefix
+from .errors import InputError
 
 
-class Predictions:
-    """Maps the file, so that only the columns that are asked for are copied."""
+class Trained(NamedTuple):
+    """All that a prediction depends on. A `Model` replaces these objects, and never changes them."""
 
-    def __init__(self, path: Path, *, has_targets: bool, loss: str) -> None:
-        self._rows: NDArray[np.float32] = np.asarray(np.load(path, mmap_mode="r"))
-        columns = self._rows.shape[1]
-        self._is_regression = has_targets and loss != "bce"
-        # A single yes/no target is predicted as one of two classes, which makes three columns.
-        self._is_multilabel = has_targets and loss == "bce" and columns % 2 == 0
-        self._answer_count = columns if self._is_regression else columns // 2 if self._is_multilabel else 1
+    model: Json
+    data: Json
+    weights: bytes
+    columns: Sequence[str]
+    spellings: Sequence[str]
+    label_type: str
 
-    def answers(self, classes: Sequence[str], spellings: Sequence[str]) -> NDArray[Any]:
-        """Each sample's class, yes/no labels or targets. An output without a name in `classes` is a number."""
-        values = self._rows[:, 0] if self._answer_count == 1 else self._rows[:, :self._answer_count]
-        if self._is_regression:
-            return values.copy()
-        if self._is_multilabel:
-            return values.astype(np.int64)
-        names = [*classes, *map(str, range(len(classes), self._rows.shape[1] - 1))]
-        predicted, positions = np.unique(values.astype(np.intp), return_inverse=True)
-        labels = _labels.restore(np.array([names[index] for index in predicted]), names, spellings)
-        return np.take(labels, positions)
 
-    def scores(self) -> NDArray[np.float32]:
-        """The (samples, classes) probabilities or scores. Regression has no classes."""
-        return self._rows[:, self._answer_count:].copy()
+def check_options(check_values: bool) -> list[str]:
+    return [] if check_values else sets({"data.check_values": False})
+
+
+class Predictor:
+    def __init__(self, trained: Trained) -> None:
+        self._trained, self._pid = trained, os.getpid()
+        self._config = {"model": trained.model, "data": trained.data}
+        self._loaded = LoadedModel(self._config, trained.weights)
+        preprocessing = _safetensors.preprocessing(trained.weights)
+        self._splitter = FrameSplitter(trained.columns) if preprocessing.get("columns") else None
+        self._labels = self._all_labels(preprocessing.get("classes", [])) if self._loaded.has_classes else None
+
+    def _all_labels(self, classes: list[str]) -> NDArray[Any]:
+        """An output without a name in `classes` is a number."""
+        names = [*classes, *map(str, range(len(classes), self._loaded.score_count))]
+        return _labels.typed(_labels.restore(np.array(names), names, self._trained.spellings), self._trained.label_type)
+
+    def serves(self, trained: Trained) -> bool:
+        return self._pid == os.getpid() and all(map(operator.is_, self._trained, trained))
+
+    def _of_file(self, path: FilePath, wants_scores: bool, check_values: bool) -> NDArray[np.float32]:
+        with tempfile.TemporaryDirectory(prefix=scratch_prefix()) as name:
+            directory, result = Path(name), Path(name, "predictions.npy")
+            write_config(directory, self._config)
+            Path(name, "model.safetensors").write_bytes(self._trained.weights)
+            options = check_options(check_values)
+            call("predict", directory, os.path.abspath(path), "-o", result, *options, scratch=directory)
+            count = self._loaded.answer_count
+            columns = slice(count, None) if wants_scores else slice(count)
+            return np.array(np.load(result, mmap_mode="r")[:, columns])  # A network share cannot delete a mapped file.
+
+    def _compute(self, x: Data, wants_scores: bool, check_values: bool) -> NDArray[np.float32]:
+        if isinstance(x, str | os.PathLike):
+            return self._of_file(x, wants_scores, check_values)
+        samples: FrameParts | NDArray[Any] | None = self._splitter.split(x) if self._splitter else None
+        if samples is None:
+            samples = _data.as_array(x, "x")
+            if not samples.flags.forc:
+                samples = np.ascontiguousarray(samples)
+        return self._loaded.predict(samples, wants_scores, check_values)
+
+    def numbers(self, x: Data, check_values: bool) -> NDArray[np.float32]:
+        """The answers, with a class as its index."""
+        values = self._compute(x, False, check_values)
+        return values[:, 0] if self._loaded.answer_count == 1 else values
+
+    def answers(self, x: Data, check_values: bool) -> NDArray[Any]:
+        """Each sample's class, yes/no labels or targets."""
+        values = self.numbers(x, check_values)
+        if self._labels is not None:
+            return self._labels.take(values.astype(np.intp))
+        is_regression = self._loaded.score_count == 0
+        return values if is_regression else values.astype(np.int64)
+
+    def scores(self, x: Data, check_values: bool) -> NDArray[np.float32]:
+        """The (samples, classes) probabilities or scores."""
+        if self._loaded.score_count == 0:
+            raise InputError("a regression model has no probabilities; use predict")
+        return self._compute(x, True, check_values)

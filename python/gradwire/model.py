@@ -1,14 +1,14 @@
 # SPDX-License-Identifier: MIT
-"""A model and its weights. All computing is done by gradwire-coordinator, so the results are the command line's."""
+"""A model and its weights. All computing is done by the coordinator's code, so results are the command line's."""
 import contextlib
 import functools
 import json
 import os
 import shutil
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 import numpy as np
 from numpy.typing import NDArray
@@ -16,9 +16,9 @@ from numpy.typing import NDArray
 from . import _data, _labels, _safetensors, _tables
 from ._coordinator import FilePath, Json, call, sets, to_json, write_config
 from ._data import Data
-from ._frames import FILE, LAYOUT, Frame, is_frame, was_frame
+from ._frames import LAYOUT, Frame, is_frame, was_frame
 from ._model_migration import FORMAT, upgraded
-from ._predictions import Predictions
+from ._predictions import Predictor, Trained, check_options
 from ._scratch import SCRATCH, keep, remove_with, scratch_prefix
 from ._shares import replace_file
 from ._warnings import warn_caller
@@ -28,7 +28,6 @@ from .run import Nodes, Progress, Run
 
 _WEIGHTS = "model.safetensors"
 _CONFIG_KEY = "gradwire_config"  # in the metadata of a saved model
-_Result = TypeVar("_Result")
 
 
 def _weights_file(path: FilePath) -> Path:
@@ -56,10 +55,6 @@ def _saved_config(file: Path, content: bytes) -> Json | None:
         raise
     except (ValueError, LookupError, TypeError, AttributeError):
         raise InputError(f"{file}: not a valid model; expected a .safetensors file or a run directory") from None
-
-
-def _check_options(check_values: bool) -> list[str]:
-    return [] if check_values else sets({"data.check_values": False})
 
 
 def _is_file(path: Path | None) -> bool:
@@ -92,6 +87,7 @@ class Model:
     _label_type = ""  # NumPy's name for it, if the names of the classes do not show it
     _columns: Sequence[str] = ()  # of the data frame that it was trained on, without the answers
     _weights: bytes | None = None
+    _predictor: Predictor | None = None
     _directory: Path | None = None  # of the latest run that is still on disk
     _temporary: Path | None = None  # a run directory to delete once its run is complete
 
@@ -108,7 +104,7 @@ class Model:
         """A copy or a pickle can resume an interrupted fit, so its checkpoint must outlive this model."""
         if self._directory is not None:
             keep(self._directory)
-        return self.__dict__ | {"format": FORMAT}
+        return {key: value for key, value in self.__dict__.copy().items() if key != "_predictor"} | {"format": FORMAT}
 
     def __setstate__(self, state: Json) -> None:
         stored = state | {"model": state["_model"], "data": state["_data"]}
@@ -247,42 +243,28 @@ class Model:
         frame = Frame.as_table(x, self._columns)
         return frame if frame and _safetensors.preprocessing(self._trained()).get("columns") else None
 
-    def _read_predictions(self, x: Data, read: Callable[[Predictions], _Result], check_values: bool) -> _Result:
-        """`read` must copy what it needs. A network share cannot delete a file that is still mapped."""
-        frame = self._frame(x)
-        loss = _data.loss_name(self._model["loss"])
-        with self._on_disk(self._trained()) as directory:
-            if frame is None:
-                samples = [_data.as_file(x, directory / "x.npy")]
-            else:
-                samples = [frame.write(directory / FILE), *sets({f"data.csv.{key}": LAYOUT[key] for key in LAYOUT})]
-            result = directory / "predictions.npy"
-            call("predict", directory, *samples, "-o", result, *_check_options(check_values), scratch=directory)
-            return read(Predictions(result, has_targets=self._has_targets(), loss=loss))
+    def _ready(self) -> Predictor:
+        """Loads the model at its first prediction, and again after a change or a fork."""
+        trained = Trained(self._model, self._data, self._trained(), self._columns, self._spellings, self._label_type)
+        predictor = self._predictor
+        if predictor is None or not predictor.serves(trained):
+            predictor = self._predictor = None  # The old one makes space for the new one.
+            predictor = self._predictor = Predictor(trained)
+        return predictor
 
     def _has_targets(self) -> bool:
         return bool({"target", "targets"} & self._data["train"].keys())
-
-    def _answers(self, predictions: Predictions) -> NDArray[Any]:
-        classes = _safetensors.preprocessing(self._trained()).get("classes", [])
-        return _labels.typed(predictions.answers(classes, self._spellings), self._label_type)
-
-    def _predict(self, x: Data, check_values: bool = True) -> tuple[NDArray[Any], NDArray[np.float32]]:
-        return self._read_predictions(x, lambda found: (self._answers(found), found.scores()), check_values)
 
     def predict(self, x: Data, *, check_values: bool = True) -> NDArray[Any]:
         """Each sample's class, or its targets in their original units.
 
         With `check_values=False`, a column that the model mostly cannot use gets a warning instead of an error.
         """
-        return self._read_predictions(x, self._answers, check_values)
+        return self._ready().answers(x, check_values)
 
     def predict_proba(self, x: Data, *, check_values: bool = True) -> NDArray[np.float32]:
         """Probabilities of shape (samples, classes), with the classes in sorted order; with mse or huber, scores."""
-        scores = self._read_predictions(x, Predictions.scores, check_values)
-        if scores.size == 0:
-            raise InputError("a regression model has no probabilities; use predict")
-        return scores
+        return self._ready().scores(x, check_values)
 
     def evaluate(self, x: Data, y: Data | None = None, *, check_values: bool = True) -> Json:
         """The report of `gradwire-coordinator eval` on labelled data."""
@@ -304,7 +286,7 @@ class Model:
                 data = {"test": _tables.section(frame, y, classes, f"{directory}/", saved.get("answers", [])),
                         "csv": csv}
             config = write_config(directory, {"model": self._model, "data": self._data | data})
-            options = ["--json", *_check_options(check_values)]
+            options = ["--json", *check_options(check_values)]
             return dict(json.loads(call("eval", directory, config, *options, scratch=directory)))
 
     @property

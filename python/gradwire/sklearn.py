@@ -123,11 +123,21 @@ class _Estimator(BaseEstimator):
             raise Error(f"training was stopped after {summary['steps']} steps")
         return summary
 
-    def _predict(self, x: Any) -> tuple[NDArray[Any], NDArray[np.float32]]:
-        check_is_fitted(self)
-        if not (self._has_names and is_frame(x)):
+    def _needs_validation(self, x: Any) -> bool:
+        """`validate_data` takes longer than the prediction of a row, and would return a plain matrix as it is."""
+        if self._has_names:
+            return not is_frame(x)
+        is_matrix = type(x) is np.ndarray and x.dtype.kind in "biuf" and x.size > 0
+        return not (is_matrix and x.shape[1:] == (self.n_features_in_,))
+
+    def _predict(self, x: Any, wants_probabilities: bool = False) -> NDArray[Any]:
+        if not self.__sklearn_is_fitted__():
+            check_is_fitted(self)  # This raises scikit-learn's error.
+        if self._needs_validation(x):
             x = validate_data(self, x, reset=False, **_ARRAY_RULES)
-        return self.model_._predict(x, (self.settings or {}).get("data.check_values", True))
+        predictor = self.model_._ready()
+        predict = predictor.scores if wants_probabilities else predictor.numbers
+        return predict(x, (self.settings or {}).get("data.check_values", True))
 
     def save(self, path: FilePath) -> None:
         """Writes the fitted model as `Model.save` does: as ONNX if the name ends in .onnx, else as safetensors.
@@ -197,12 +207,12 @@ class Classifier(ClassifierMixin, _Estimator):
             self.model_._name_classes(self.classes_, not _is_read_in_order(self.classes_))
 
     def predict(self, X: Any) -> NDArray[Any]:
-        answers, probabilities = self._predict(X)
-        return answers.astype(self._label_type) if self._is_multilabel else self.classes_[probabilities.argmax(1)]
+        answers = self._predict(X)
+        return answers.astype(self._label_type) if self._is_multilabel else self.classes_[answers.astype(np.intp)]
 
     def predict_proba(self, X: Any) -> NDArray[np.float64]:
         """Of shape (rows, classes), in the order of `classes_`."""
-        probabilities = self._predict(X)[1].astype(np.float64)
+        probabilities = self._predict(X, wants_probabilities=True).astype(np.float64)
         return probabilities if self._is_multilabel else probabilities / probabilities.sum(1, keepdims=True)
 
 
@@ -223,4 +233,4 @@ class Regressor(RegressorMixin, _Estimator):
         return self
 
     def predict(self, X: Any) -> NDArray[np.float64]:
-        return self._predict(X)[0].astype(np.float64).reshape(-1, *self._target_shape)
+        return self._predict(X).astype(np.float64).reshape(-1, *self._target_shape)

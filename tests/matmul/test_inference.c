@@ -15,6 +15,7 @@ static const char json[] =
     " \"relu\", {\"conv\": 32, \"kernel\": 3}, \"relu\", {\"dense\": 5}]}";
 
 static struct layer_threads helpers;
+static struct model_memory memory;
 static struct nn_model *model;
 static struct inference *inference;
 static float *weights, samples[SAMPLES][INPUTS], expected[SAMPLES][OUTPUTS];
@@ -121,7 +122,8 @@ static void open_model(void)
     for (size_t i = 0; i < nn_model_parameters(model); i++)
         weights[i] = (float)(i * i % 31) / 310 - 0.045F;
     compute_expected();
-    ck_assert_int_eq(inference_open(&inference, model, weights), 0);
+    model_memory_init(&memory, SIZE_MAX);
+    ck_assert_int_eq(inference_open(&inference, model, weights, &memory), 0);
 }
 
 static void close_model(void)
@@ -334,10 +336,10 @@ START_TEST(inference__refuses_bytes_that_are_no_model_and_a_block_that_does_not_
     struct packed_model *whole = packed_model_new(parameters, json, sizeof json - 1, &len);
     struct packed_model *short_one = packed_model_new(7, json, sizeof json - 1, &short_len);
 
-    ck_assert_int_eq(inference_open_packed(&other, whole, sizeof *whole - 1), NN_EINVAL);
-    ck_assert_int_eq(inference_open_packed(&other, whole, len / 2), NN_EINVAL);
-    ck_assert_int_eq(inference_open_packed(&other, whole, len - 1), NN_EINVAL);
-    ck_assert_int_eq(inference_open_packed(&other, short_one, short_len), NN_EINVAL);
+    ck_assert_int_eq(inference_open_packed(&other, whole, sizeof *whole - 1, &memory), NN_EINVAL);
+    ck_assert_int_eq(inference_open_packed(&other, whole, len / 2, &memory), NN_EINVAL);
+    ck_assert_int_eq(inference_open_packed(&other, whole, len - 1, &memory), NN_EINVAL);
+    ck_assert_int_eq(inference_open_packed(&other, short_one, short_len, &memory), NN_EINVAL);
     ck_assert_ptr_null(other);
     block.k--;
     ck_assert(!inference_run(inference, &block, &helpers, NULL, NULL));

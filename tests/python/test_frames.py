@@ -40,6 +40,22 @@ class FrameTest(unittest.TestCase):
             report = model.evaluate(frame, labels)
             self.assertEqual((report["samples"], report["correct"]), (64, correct))
 
+    def test_numbers_in_memory_get_the_bits_of_their_file(self):
+        x = pd.DataFrame(np.random.default_rng(1).normal(size=(200, 3)), columns=["a", "b", "c"]).assign(d=range(200))
+        x.loc[::9, "b"] = np.nan
+        for bins in 0, 5, 40:
+            columns = {"encoding": "robust", "binned": ["a", "b"] if bins else [], "mark_missing": ["b"], "drop": []}
+            settings = {f"data.columns.{key}": value for key, value in columns.items()}
+            settings |= {"data.columns.bins": bins} if bins else {}
+            estimator = Classifier(epochs=1, settings=settings).fit(x[:150], x.a[:150] > 0)
+            new_rows = x[100:].assign(c=x.c * 3)
+            new_rows.to_csv(self.dir / "new.csv", index=False)
+            expected = estimator.model_.predict_proba(self.dir / "new.csv")
+            matrix = new_rows.to_numpy()
+            for given in new_rows, new_rows[list("dcba")], matrix, matrix.copy("C"), matrix.tolist():
+                np.testing.assert_array_equal(estimator.model_.predict_proba(given), expected)
+            np.testing.assert_array_equal(estimator.model_.predict_proba(new_rows[8:9]), expected[8:9])
+
     def test_columns_are_matched_by_name(self):
         model, rebuilt = new(), new()
         with warnings.catch_warnings(action="error"):

@@ -228,21 +228,49 @@ int nn_data_load(struct nn_data *out, const struct nn_schema *schema,
                  struct nn_notes *notes, struct nn_error *error);
 void nn_data_free(struct nn_data *data);
 
+/* The numeric columns of a data frame in memory.  NaN is a missing value. */
+struct nn_frame_numbers {
+    const void *values; /* floats or doubles; NULL if no column is numeric */
+    bool is_f64;
+    bool is_by_column; /* they are (numeric columns, rows), and not the other way round */
+    size_t rows;
+    size_t width;             /* all columns of the frame; at least 1 */
+    const uint8_t *is_number; /* (width) */
+};
+
 /* Unlabelled samples in memory: CSV, JSON rows, a .npy or IDX array, or one image; not gzipped. */
 struct nn_contents {
     enum nn_format format;
     const char *name; /* for messages */
     const void *bytes;
-    size_t len;        /* at least 1 */
-    uint64_t limit;    /* load only this many samples; 0: all */
-    bool is_json;      /* a table is JSON rows, whatever it looks like */
-    bool may_be_empty; /* a table without rows gives NN_EMISSING rather than NN_EFORMAT */
+    size_t len;              /* at least 1 */
+    uint64_t limit;          /* load only this many samples; 0: all */
+    bool is_json;            /* a table is JSON rows, whatever it looks like */
+    bool may_be_empty;       /* a table without rows gives NN_EMISSING rather than NN_EFORMAT */
+    bool checks_pixel_order; /* as for a file, which takes a while */
+
+    /* Unless it is NULL, `bytes` is only an array's header, and the dataset may borrow these. */
+    const void *elements;
+    size_t elements_len;
+
+    /* Unless it is NULL, `bytes` is CSV with a data frame's names and then its other columns. */
+    const struct nn_frame_numbers *numbers;
+
+    /* The samples will only be read with nn_dataset_rows, which may then do their encoding.  The
+     * dataset borrows the schema. */
+    bool is_read_by_rows;
 };
 
 /* nn_data_load without a file. */
 int nn_data_parse(struct nn_data *out, const struct nn_schema *schema,
                   const struct nn_contents *contents, const struct nn_data_options *options,
                   struct nn_notes *notes, struct nn_error *error);
+
+/* Returns the normalized samples from `first` on as (count, inputs), which is what running a model
+ * takes.  They are written to `buffer`, unless they already lie like that.  `normalize` must be
+ * valid.  NULL: a mapped file has changed. */
+const float *nn_dataset_rows(const struct nn_dataset *data, const struct nn_normalize *normalize,
+                             uint64_t first, size_t count, float *buffer);
 
 /* The image that a sample came from, relative to its folder.  NULL for other formats and after a
  * split. */

@@ -213,8 +213,7 @@ int dataset_make_writable(struct nn_dataset *data, enum nn_element element)
     const size_t len = (size_t)data->count * sample_len;
 
     assert(element == data->element || element == NN_F32);
-    if (element == data->element && !data->contents.mapped &&
-        (uintptr_t)data->values % sizeof(float) == 0)
+    if (element == data->element && !data->contents.mapped && dataset_is_aligned(data))
         return NN_OK;
     void *values = malloc(len);
     if (!values)
@@ -294,6 +293,7 @@ void nn_dataset_free(struct nn_dataset *data)
     release_values(data);
     free(data->answers);
     free(data->present);
+    nn_layout_close(&data->unencoded);
     nn_names_close(&data->files);
     free(data);
 }
@@ -390,15 +390,10 @@ struct gather {
     uint8_t copies[SIDE_BY_SIDE][CHECKED_PIECE_LEN];
 };
 
-static float normalized(const struct nn_normalize *normalize, double value)
-{
-    return (float)((value * normalize->scale - normalize->mean) / normalize->deviation);
-}
-
 static bool fill_table(float table[BYTE_VALUES], const struct nn_normalize *normalize)
 {
     for (int byte = 0; byte < BYTE_VALUES; byte++) {
-        table[byte] = normalized(normalize, byte);
+        table[byte] = dataset_normalized(normalize, byte);
         if (!isfinite(table[byte]))
             return false;
     }
@@ -410,11 +405,6 @@ bool nn_normalize_ok(const struct nn_normalize *normalize)
     float table[BYTE_VALUES];
 
     return fill_table(table, normalize);
-}
-
-static bool is_identity(const struct nn_normalize *normalize)
-{
-    return normalize->scale == 1 && normalize->mean == 0 && normalize->deviation == 1;
 }
 
 /* The same stored values of some samples, which begin at gather->from. */
@@ -478,7 +468,7 @@ static void scatter_floats(const struct nn_dataset *data, const uint8_t *const f
 static void gather_floats(const struct nn_dataset *data, const struct gather *gather,
                           const struct piece *piece)
 {
-    const bool normalizes = !is_identity(gather->normalize);
+    const bool normalizes = !dataset_is_identity(gather->normalize);
     float values[SIDE_BY_SIDE][FLOATS_AT_ONCE];
     const uint8_t *finished[SIDE_BY_SIDE];
     struct piece part = *piece;
@@ -498,7 +488,7 @@ static void gather_floats(const struct nn_dataset *data, const struct gather *ga
             view_floats(&data->view, (struct view_part){stored, part.first, part.inputs},
                         values[i]);
             for (size_t j = 0; normalizes && j < part.inputs; j++)
-                values[i][j] = normalized(gather->normalize, (double)values[i][j]);
+                values[i][j] = dataset_normalized(gather->normalize, (double)values[i][j]);
             finished[i] = (const uint8_t *)values[i];
         }
         scatter_floats(data, finished, part);
@@ -605,7 +595,7 @@ static void gather_packed(const struct nn_dataset *data, const struct nn_normali
                           const struct nn_gather *part)
 {
     const size_t first = gather_packed_groups(data, normalize, part);
-    const float zero = normalized(normalize, 0);
+    const float zero = dataset_normalized(normalize, 0);
 
     for (size_t j = 0; first < part->end && j < data->expanded; j++)
         for (size_t i = first; i < part->end; i++)
@@ -616,7 +606,7 @@ static void gather_packed(const struct nn_dataset *data, const struct nn_normali
         float value;
 
         while (nn_unpacker_next(&unpacker, &idx, &value) && idx < data->expanded)
-            part->x[idx * part->count + i] = normalized(normalize, (double)value);
+            part->x[idx * part->count + i] = dataset_normalized(normalize, (double)value);
     }
 }
 
@@ -627,6 +617,7 @@ int nn_dataset_gather_part(const struct nn_dataset *data, const struct nn_normal
     const bool is_packed = data->element == NN_PACKED;
     const bool wants_labels = data->targets == 0 && part->labels != NULL;
 
+    assert(!data->unencoded.fields);
     if (!fill_table(gather.table, normalize))
         return NN_EINVAL;
     for (size_t i = part->first; i < part->end; i++) {

@@ -10,6 +10,7 @@
 #include "../io/array.h"
 #include "../io/checked_rows.h"
 #include "../text/names.h"
+#include "layout.h"
 #include "view.h"
 
 struct nn_dataset {
@@ -25,6 +26,7 @@ struct nn_dataset {
     struct view view;             /* of values that stay in a mapped file; otherwise zeroed */
     struct nn_digest sealed;      /* the hash of all such values, as the view gives them */
     struct checked_rows *checked; /* guards values that stay in a mapped file; otherwise NULL */
+    struct layout unencoded;      /* NN_PACKED: of values that are still fields; otherwise zeroed */
     struct names files;           /* of an image folder: one per sample */
     uint32_t targets;             /* numbers that a sample has instead of a label; 0: it has one */
     uint8_t *answers;             /* (count) labels, u32, or (count, targets) f32 */
@@ -59,7 +61,22 @@ bool dataset_read_floats(const struct nn_dataset *data, uint64_t id, float *out)
 /* Moves the values to aligned memory of their own if necessary.  Bytes may be widened to floats. */
 int dataset_make_writable(struct nn_dataset *data, enum nn_element element);
 
-/* The values must be writable. */
+static inline bool dataset_is_aligned(const struct nn_dataset *data)
+{
+    return (uintptr_t)data->values % sizeof(float) == 0;
+}
+
+static inline bool dataset_is_identity(const struct nn_normalize *normalize)
+{
+    return normalize->scale == 1 && normalize->mean == 0 && normalize->deviation == 1;
+}
+
+static inline float dataset_normalized(const struct nn_normalize *normalize, double value)
+{
+    return (float)((value * normalize->scale - normalize->mean) / normalize->deviation);
+}
+
+/* The values must be aligned, and writable if they are to be changed. */
 static inline float *dataset_floats(const struct nn_dataset *data)
 {
     return (void *)data->values;

@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "packed.h"
 
-enum {
-    TILE_INPUTS = 768, /* the tiles of a group fit the first cache */
-    STRETCH = 16       /* values that are copied at once */
-};
+enum { TILE_INPUTS = 768 }; /* the tiles of a group fit the first cache */
 
 void nn_packer_flush(struct packer *packer)
 {
@@ -18,15 +15,6 @@ void nn_packer_flush(struct packer *packer)
             (uint32_t)(PACKED_RUN_MARK | zeros << PACKED_ONES_BITS | ones);
         packer->zeros -= zeros;
         packer->ones -= ones;
-    }
-}
-
-void nn_packer_one_hot(struct packer *packer, size_t idx, size_t count)
-{
-    nn_packer_zeros(packer, idx < count ? idx : count);
-    if (idx < count) {
-        nn_packer_ones(packer, 1);
-        nn_packer_zeros(packer, count - idx - 1);
     }
 }
 
@@ -90,9 +78,9 @@ static bool has_stretch_of_values(const struct unpacker *unpacker)
 {
     uint32_t runs = 0;
 
-    if (unpacker->count < STRETCH || is_run(word_at(unpacker, 1)))
+    if (unpacker->count < PACKED_STRETCH || is_run(word_at(unpacker, 1)))
         return false;
-    for (size_t i = 0; i < STRETCH; i++)
+    for (size_t i = 0; i < PACKED_STRETCH; i++)
         runs += is_run(word_at(unpacker, i));
     return runs == 0;
 }
@@ -101,24 +89,22 @@ static bool has_stretch_of_values(const struct unpacker *unpacker)
  * stretch.  The values before them have been read. */
 static void expand(struct unpacker *state, size_t start, size_t end, float *tile)
 {
-    static const float ones_then_zeros[2 * STRETCH] = {1, 1, 1, 1, 1, 1, 1, 1,
-                                                       1, 1, 1, 1, 1, 1, 1, 1};
     struct unpacker unpacker = *state; /* a copy stays in registers */
 
     while (unpacker.at < end && unpacker.ones + unpacker.count > 0) {
         float *to = tile + (unpacker.at - start);
-        const size_t most = end - unpacker.at < STRETCH ? end - unpacker.at : STRETCH;
+        const size_t most = end - unpacker.at < PACKED_STRETCH ? end - unpacker.at : PACKED_STRETCH;
 
         if (unpacker.ones > 0) {
             const size_t ones = unpacker.ones < most ? unpacker.ones : most;
 
-            memcpy(to, ones_then_zeros + STRETCH - ones, STRETCH * sizeof *to);
+            packed_write_stretch(to, ones);
             unpacker.ones -= ones;
             unpacker.at += ones;
         } else if (is_run(word_at(&unpacker, 0))) {
             take_run(&unpacker);
         } else if (has_stretch_of_values(&unpacker)) {
-            memcpy(to, unpacker.words, STRETCH * sizeof *to);
+            memcpy(to, unpacker.words, PACKED_STRETCH * sizeof *to);
             skip_words(&unpacker, most);
             unpacker.at += most;
         } else {
@@ -132,10 +118,23 @@ static void expand(struct unpacker *state, size_t start, size_t end, float *tile
     *state = unpacker;
 }
 
+void nn_unpacker_row(struct unpacker unpacker, size_t inputs, float *row)
+{
+    float tile[TILE_INPUTS + PACKED_STRETCH];
+
+    for (size_t start = 0; start < inputs; start += TILE_INPUTS) {
+        const size_t width = inputs - start < TILE_INPUTS ? inputs - start : TILE_INPUTS;
+
+        memset(tile, 0, width * sizeof *tile);
+        expand(&unpacker, start, start + width, tile);
+        memcpy(row + start, tile, width * sizeof *tile);
+    }
+}
+
 void nn_unpacker_group(struct unpacker unpackers[PACKED_GROUP], size_t inputs, size_t count,
                        float *x)
 {
-    float tiles[PACKED_GROUP][TILE_INPUTS + STRETCH];
+    float tiles[PACKED_GROUP][TILE_INPUTS + PACKED_STRETCH];
 
     for (size_t start = 0; start < inputs; start += TILE_INPUTS) {
         const size_t width = inputs - start < TILE_INPUTS ? inputs - start : TILE_INPUTS;

@@ -134,6 +134,18 @@ static size_t fortran_place(const struct array *array, size_t idx)
     return place;
 }
 
+/* For the usual type of NumPy.  false: a result is not finite. */
+static bool narrow_doubles(const uint8_t *elements, float *out, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        double value;
+
+        memcpy(&value, elements + i * sizeof value, sizeof value);
+        out[i] = (float)value;
+    }
+    return nn_all_finite(out, count);
+}
+
 int array_convert(const struct array *array, const uint8_t *elements, void *out,
                   enum nn_element element, const char *path, struct nn_error *error)
 {
@@ -141,7 +153,10 @@ int array_convert(const struct array *array, const uint8_t *elements, void *out,
     const size_t total = array->shape[0] * array_rest(array);
     const size_t rows = array->fortran ? array->shape[0] : 1; /* C order: one long row */
     const size_t cols = total / rows;
+    const bool has_doubles = array->type == 'f' && array->item == sizeof(double) && !array->swapped;
 
+    if (has_doubles && !bytes && rows == 1 && narrow_doubles(elements, out, total))
+        return NN_OK;
     for (size_t col = 0; col < cols; col++) {
         size_t from = array->fortran ? fortran_place(array, col) : col;
 

@@ -234,9 +234,9 @@ int file_load_path(struct file_bytes *out, const char *path, struct nn_error *er
 
 void file_unload(struct file_bytes *bytes)
 {
-    if (bytes->mapped)
+    if (bytes->mapped && !bytes->borrowed)
         munmap(bytes->at, bytes->len);
-    else
+    else if (!bytes->mapped)
         free(bytes->at);
     *bytes = (struct file_bytes){.at = NULL};
 }
@@ -244,7 +244,7 @@ void file_unload(struct file_bytes *bytes)
 void file_release(const struct file_bytes *bytes, size_t *from, size_t to)
 {
     to -= to % (size_t)sysconf(_SC_PAGESIZE);
-    if (bytes->mapped)
+    if (bytes->mapped && !bytes->borrowed)
         madvise(bytes->at + *from, to - *from, MADV_DONTNEED);
     *from = to;
 }

@@ -58,6 +58,7 @@ struct file_bytes {
     uint8_t *at; /* not to be written when mapped */
     size_t len;  /* above 0 */
     bool mapped;
+    bool borrowed; /* it counts as mapped, but is the caller's memory */
 };
 
 /* The file may be closed afterwards.  NN_EFORMAT: it is empty, or a damaged stream. */

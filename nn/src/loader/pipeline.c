@@ -296,8 +296,11 @@ int nn_data_parse(struct nn_data *out, const struct nn_schema *schema,
                   const struct nn_contents *contents, const struct nn_data_options *options,
                   struct nn_notes *notes, struct nn_error *error)
 {
-    const struct nn_source source = {
-        .format = contents->format, .path = contents->name, .limit = contents->limit};
+    const struct nn_source source = {.format = contents->format,
+                                     .path = contents->name,
+                                     .limit = contents->limit,
+                                     .layout =
+                                         contents->numbers ? NN_LAYOUT_EXACT : NN_LAYOUT_BASIC};
     struct load load = nn_load_plain(&source, options, error);
 
     assert(contents->len > 0);

@@ -55,9 +55,8 @@ int nn_pixel_order_check(const struct load *load, const struct nn_dataset *data,
     const bool is_colour = shape.channels == 3 || shape.channels == 4;
     const bool is_wanted = load->notes || load->options->checks_images;
 
-    /* A request to a server is too short-lived to pay for this. */
-    if (!is_wanted || load->contents || !is_colour || shape.height < SIDE_MIN ||
-        shape.width < SIDE_MIN || data->inputs != nn_load_inputs(load))
+    if (!is_wanted || (load->contents && !load->contents->checks_pixel_order) || !is_colour ||
+        shape.height < SIDE_MIN || shape.width < SIDE_MIN || data->inputs != nn_load_inputs(load))
         return NN_OK;
     const struct differences sums = measure(data, shape);
     const bool looks_last =

@@ -320,6 +320,25 @@ static void warn_of_all(const struct load *load, const struct layout *layout,
                         "%zu columns in all have values far outside their training range", columns);
 }
 
+/* Most tables have nothing to find, and this sees that much faster than looking at each value. */
+static bool is_ordinary(const struct layout *layout, const struct nn_dataset *data)
+{
+    const bool has_gaps = !nn_all_finite(dataset_floats(data), data->count * data->inputs);
+    float *lows = has_gaps ? NULL : calloc(2 * data->inputs, sizeof *lows);
+    size_t ordinary = 0;
+
+    if (!lows)
+        return false;
+    float *highs = lows + data->inputs;
+    find_extremes(data, lows, highs);
+    for (const struct field *field = layout->fields; field < layout->fields + layout->count;
+         field++)
+        ordinary +=
+            !is_far(field, (double)lows[field->at]) && !is_far(field, (double)highs[field->at]);
+    free(lows);
+    return ordinary == layout->count;
+}
+
 static int check_columns(const struct load *load, const struct layout *layout,
                          const struct nn_dataset *data)
 {
@@ -353,8 +372,10 @@ int nn_ranges_check(const struct load *load, const struct nn_dataset *data)
     int err = nn_layout_open(&layout, load->schema, data->inputs);
     if (err == NN_EINVAL)
         err = NN_OK; /* scaling refuses samples of the wrong size */
-    else
-        err = err ? load_no_memory(load) : check_columns(load, &layout, data);
+    else if (err)
+        err = load_no_memory(load);
+    else if (!is_ordinary(&layout, data))
+        err = check_columns(load, &layout, data);
     nn_layout_close(&layout);
     return err;
 }

@@ -142,8 +142,9 @@ static void put_bins(struct packer *packer, const struct schema_column *column, 
     const double *knots = column->knots;
     size_t done = 0;
 
-    while (done + 1 < column->knot_count && value >= knots[done + 1])
-        done++;
+    /* A binary search without branches, since those would be mispredicted. */
+    for (size_t left = column->knot_count; left > 1; left -= left / 2)
+        done += value >= knots[done + left / 2] ? left / 2 : 0;
     nn_packer_ones(packer, done);
     if (done + 1 < column->knot_count && value > knots[done]) {
         nn_packer_value(packer, (float)((value - knots[done]) / (knots[done + 1] - knots[done])));
@@ -254,6 +255,18 @@ static struct plain_range plain_range_of(const struct field *field)
     return (struct plain_range){.low = HUGE_VAL, .high = -HUGE_VAL};
 }
 
+static inline void put_any(struct packer *packer, const struct layout *layout,
+                           const struct field *field, const struct plain_range *range,
+                           const float *fields)
+{
+    const double value = (double)fields[0];
+
+    if (value >= range->low && value <= range->high)
+        nn_packer_value(packer, scaled(&range->moments, value));
+    else
+        put_field(packer, layout, field, fields);
+}
+
 struct packing {
     const struct layout *layout;
     struct plain_range *ranges; /* (fields) */
@@ -270,14 +283,9 @@ static size_t put_sample(const struct packing *packing, const float *sample)
     struct packer packer = {.words = packing->sample};
 
     for (size_t i = 0; i < layout->count; i++) {
-        const struct plain_range *range = &packing->ranges[i];
-        const float *fields = sample + layout->fields[i].at;
-        const double value = (double)fields[0];
+        const struct field *field = &layout->fields[i];
 
-        if (value >= range->low && value <= range->high)
-            nn_packer_value(&packer, scaled(&range->moments, value));
-        else
-            put_field(&packer, layout, &layout->fields[i], fields);
+        put_any(&packer, layout, field, &packing->ranges[i], sample + field->at);
     }
     nn_packer_end(&packer, 0);
     return packer.count;
@@ -351,10 +359,41 @@ static int pack(const struct load *load, struct nn_dataset *data, const struct l
 int nn_robust_encode(const struct load *load, struct nn_dataset *data)
 {
     struct layout layout;
+
+    if (load->contents && load->contents->is_read_by_rows &&
+        data->expanded == nn_schema_table_inputs(load->schema))
+        return open_layout(&data->unencoded, load, data);
     int err = open_layout(&layout, load, data);
 
     if (!err)
         err = pack(load, data, &layout);
     nn_layout_close(&layout);
     return err;
+}
+
+/* It goes field by field, so that the place of a value does not depend on the value before it, and
+ * the CPU can work on several at once.  Inlining everything keeps the packer in registers. */
+__attribute__((flatten)) void nn_robust_encode_rows(const struct nn_dataset *data, uint64_t first,
+                                                    size_t count, float *out)
+{
+    const struct layout *layout = &data->unencoded;
+    const float *samples = dataset_floats(data) + first * data->inputs;
+    const size_t width = data->expanded;
+    size_t done = 0; /* inputs of each sample */
+
+    memset(out, 0, count * width * sizeof *out);
+    for (const struct field *field = layout->fields; field < layout->fields + layout->count;
+         field++) {
+        const struct plain_range range = plain_range_of(field);
+        const size_t start = done;
+
+        for (size_t row = 0; row < count; row++) {
+            float *sample = out + row * width;
+            struct packer packer = {.values = sample + start, .end = sample + width};
+
+            put_any(&packer, layout, field, &range, samples + row * data->inputs + field->at);
+            done = (size_t)(packer.values - sample);
+        }
+    }
+    assert(count == 0 || done == width);
 }

@@ -21,4 +21,8 @@ int nn_robust_prepare(const struct load *load, struct nn_dataset *data);
 /* Replaces the fields with packed inputs. */
 int nn_robust_encode(const struct load *load, struct nn_dataset *data);
 
+/* For a load that is read by rows, the latter leaves that to this function.  It writes
+ * (count, inputs) values. */
+void nn_robust_encode_rows(const struct nn_dataset *data, uint64_t first, size_t count, float *out);
+
 #endif

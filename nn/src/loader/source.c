@@ -4,6 +4,7 @@
 #include "../data/classes.h"
 #include "../io/encoding.h"
 
+#include <assert.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,6 +15,27 @@ static int parse_header(struct source *source, struct nn_error *error)
     if (source->contents.at[0] == 0x93)
         return array_parse_npy(&source->array, &source->contents, source->path, error);
     return array_read_idx(&source->array, &source->contents, source->path, error);
+}
+
+/* The source holds only the header at first, and only the elements afterwards. */
+static int borrow_elements(struct source *source, const struct nn_contents *contents,
+                           struct nn_error *error)
+{
+    const size_t header_len = source->contents.len;
+    const struct file_bytes whole = {.at = source->contents.at,
+                                     .len = header_len + contents->elements_len};
+    const int err = array_parse_npy(&source->array, &whole, source->path, error);
+
+    if (err)
+        return err;
+    assert(source->array.at == header_len);
+    file_unload(&source->contents);
+    source->contents = (struct file_bytes){.at = (void *)(uintptr_t)contents->elements,
+                                           .len = contents->elements_len,
+                                           .mapped = true,
+                                           .borrowed = true};
+    source->array.at = 0;
+    return NN_OK;
 }
 
 static int check_shapes(const struct load *load, const struct source *samples,
@@ -86,7 +108,10 @@ static int check_finite(const struct nn_dataset *data, const struct load *load)
     size_t count = (size_t)data->count * data->inputs;
     float value;
 
-    for (size_t i = 0; data->element == NN_F32 && i < count; i++) {
+    if (data->element != NN_F32 ||
+        (dataset_is_aligned(data) && nn_all_finite(dataset_floats(data), count)))
+        return NN_OK;
+    for (size_t i = 0; i < count; i++) {
         memcpy(&value, data->values + i * sizeof value, sizeof value);
         if (!isfinite(value))
             return nn_load_fail(load, "value %zu of sample %zu is %g", i % data->inputs,
@@ -228,7 +253,9 @@ int nn_source_read(struct nn_dataset *data, const struct load *load, struct sour
     const struct array *array = &samples->array;
     const uint64_t limit = load->source->limit;
     struct load of_answers = *load;
-    int err = parse_header(samples, load->error);
+    int err = load->contents && load->contents->elements
+                  ? borrow_elements(samples, load->contents, load->error)
+                  : parse_header(samples, load->error);
 
     if (!err && answers->path)
         err = parse_header(answers, load->error);

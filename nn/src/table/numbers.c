@@ -26,6 +26,11 @@ static int refuse(const struct load *load, const char *problem)
     return nn_load_fail(load, "is a damaged data frame: %s", problem);
 }
 
+static int refuse_width(const struct load *load)
+{
+    return nn_load_fail(load, "has too many columns; the limit is %d", NN_COLUMNS_MAX);
+}
+
 static const struct entry *find_tensor(const struct table *index, const char *name)
 {
     for (uint32_t i = 0; i < index->count; i++) {
@@ -80,14 +85,15 @@ static int take_tensors(struct numbers *numbers, const struct load *load, const 
     if (values->rank != 2 || (values->as != STORED_F32 && values->as != STORED_F64))
         return refuse(load, "expected a matrix of F32 or F64 in 'numbers'");
     if (is_number->len > NN_COLUMNS_MAX)
-        return nn_load_fail(load, "has too many columns; the limit is %d", NN_COLUMNS_MAX);
+        return refuse_width(load);
     numbers->values = data + values->from;
     numbers->answer_count = answers ? (size_t)answers->len : 0;
     numbers->categories = categories ? data + categories->from : NULL;
     numbers->category_count = categories ? (size_t)categories->len : 0;
     numbers->is_f64 = values->as == STORED_F64;
     numbers->rows = values->tensor.shape[0];
-    numbers->count = values->tensor.shape[1];
+    numbers->count = numbers->row_step = values->tensor.shape[1];
+    numbers->column_step = 1;
     const int err = place_columns(numbers, load, data + is_number->from, (size_t)is_number->len);
     return err ? err : take_text(text_out, load, data + text->from, (size_t)text->len);
 }
@@ -109,7 +115,7 @@ static int find_markers(struct numbers *numbers, const struct load *load)
     return NN_OK;
 }
 
-int nn_numbers_open(struct numbers *numbers, const struct load *load, struct file_bytes *file)
+static int open_file(struct numbers *numbers, const struct load *load, struct file_bytes *file)
 {
     const uint8_t *header = file->at + LENGTH_BYTES;
     const size_t rest = file->len - LENGTH_BYTES;
@@ -127,6 +133,28 @@ int nn_numbers_open(struct numbers *numbers, const struct load *load, struct fil
         return err;
     err = take_tensors(numbers, load, &index, header + header_len, file);
     table_fini(&index);
+    return err;
+}
+
+static int borrow(struct numbers *numbers, const struct load *load,
+                  const struct nn_frame_numbers *given)
+{
+    *numbers =
+        (struct numbers){.values = given->values, .is_f64 = given->is_f64, .rows = given->rows};
+    if (given->width > NN_COLUMNS_MAX)
+        return refuse_width(load);
+    for (size_t i = 0; i < given->width; i++)
+        numbers->count += given->is_number[i] != 0;
+    numbers->row_step = given->is_by_column ? 1 : numbers->count;
+    numbers->column_step = given->is_by_column ? numbers->rows : 1;
+    return place_columns(numbers, load, given->is_number, given->width);
+}
+
+int nn_numbers_open(struct numbers *numbers, const struct load *load, struct file_bytes *file)
+{
+    const int err = load->contents ? borrow(numbers, load, load->contents->numbers)
+                                   : open_file(numbers, load, file);
+
     return err ? err : find_markers(numbers, load);
 }
 

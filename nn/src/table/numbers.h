@@ -28,12 +28,13 @@ enum { NUMBER_TEXT_MAX = 32 };
 
 struct numbers {
     struct file_bytes file;
-    const uint8_t *values; /* (rows, count), within the file */
+    const uint8_t *values; /* within the file, or borrowed from the load's contents */
     bool is_f64;
     size_t rows, count;
-    size_t width;              /* of the whole table */
-    size_t answer_count;       /* what "last" means if no model tells; 0: one column */
-    const uint8_t *categories; /* (category_count), within the file */
+    size_t row_step, column_step; /* in values; one of them is 1 */
+    size_t width;                 /* of the whole table */
+    size_t answer_count;          /* what "last" means if no model tells; 0: one column */
+    const uint8_t *categories;    /* (category_count), within the file */
     size_t category_count;
     size_t *places;                 /* (width): the column of `values`, or NUMBERS_NONE for text */
     size_t *text_columns;           /* (width - count), ascending */
@@ -44,8 +45,8 @@ struct numbers {
 
 bool nn_numbers_detect(const struct file_bytes *file);
 
-/* Takes over the file, and replaces it with its text.  Close the numbers even after a failure.
- * Zeroed ones may be closed too. */
+/* Takes over the file, and replaces it with its text; contents are only the text.  Close the
+ * numbers even after a failure. Zeroed ones may be closed too. */
 int nn_numbers_open(struct numbers *numbers, const struct load *load, struct file_bytes *file);
 void nn_numbers_close(struct numbers *numbers);
 
@@ -61,7 +62,7 @@ static inline bool numbers_is_category(const struct numbers *numbers, size_t col
 
 static inline double numbers_at(const struct numbers *numbers, size_t row, size_t column)
 {
-    const size_t idx = row * numbers->count + numbers->places[column];
+    const size_t idx = row * numbers->row_step + numbers->places[column] * numbers->column_step;
     double wide;
     float narrow;
 

@@ -116,7 +116,8 @@ static int detect(struct origin *origin, struct file_bytes *text)
     const struct load *load = &origin->load;
     enum nn_converted_format format;
 
-    if (!load->is_matrix && !load->contents && nn_numbers_detect(text))
+    if (load->contents ? load->contents->numbers != NULL
+                       : !load->is_matrix && nn_numbers_detect(text))
         return open_frame(origin, text);
     if (load->source->convert && nn_foreign_table(text->at, text->len, &format))
         return convert(origin, format, text);

@@ -1,0 +1,268 @@
+/* SPDX-License-Identifier: MIT */
+#include <compute/predict.h>
+
+#include <cluster/util/budget.h>
+#include <cluster/util/clock.h>
+#include <cluster/util/numbers.h>
+#include <cluster/util/text.h>
+#include <compute/threads.h>
+#include <coordinator/inference/dataset_outputs.h>
+#include <coordinator/inference/loaded_model.h>
+#include <coordinator/inference/prediction.h>
+
+#include <fenv.h>
+#include <locale.h>
+#include <math.h>
+#include <stdlib.h>
+
+static_assert(COMPUTE_REPORT_MAX > NN_NOTES_MAX * sizeof(struct nn_error){0}.text, "all notes fit");
+
+/* Of one thread in one call, which is about a tenth of a second. */
+static const double call_cost_max = 0x1p33;
+
+struct compute_model {
+    struct loaded_model loaded;
+    struct model_memory memory;
+    locale_t c_locale;
+};
+
+/* The settings of the calling thread that the command's results rest on. */
+struct thread_settings {
+    fenv_t floating_point;
+    locale_t locale;
+};
+
+/* Returns those of the caller. */
+static struct thread_settings enter(const struct compute_model *model)
+{
+    struct thread_settings settings = {.locale = uselocale(model->c_locale)};
+
+    fegetenv(&settings.floating_point);
+    nn_thread_init();
+    return settings;
+}
+
+static void leave(const struct thread_settings *settings)
+{
+    fesetenv(&settings->floating_point);
+    uselocale(settings->locale);
+}
+
+/* Reading the limits takes longer than many predictions, so a thread keeps them for a second. */
+static struct machine_limits recent_machine(void)
+{
+    static _Thread_local struct machine_limits machine;
+    static _Thread_local uint64_t expiry_ns;
+    const uint64_t now_ns = clock_now_ns();
+
+    if (now_ns >= expiry_ns) {
+        machine = machine_here();
+        expiry_ns = now_ns + NS_PER_S;
+    }
+    return machine;
+}
+
+static int fail(int code, const char *reason, char report[COMPUTE_REPORT_MAX])
+{
+    text_format(report, COMPUTE_REPORT_MAX, "%s", reason);
+    return code;
+}
+
+static int report_notes(const struct nn_notes *notes, char report[COMPUTE_REPORT_MAX])
+{
+    report[0] = '\0';
+    for (size_t i = 0; i < notes->count; i++)
+        text_append(report, COMPUTE_REPORT_MAX, "%s\n", notes->lines[i].text);
+    return EXIT_DONE;
+}
+
+static int load(struct compute_model *model, const char *config, const char *weights,
+                char report[COMPUTE_REPORT_MAX])
+{
+    const struct setup *setup = &model->loaded.setup;
+    struct nn_error error = {.key = ""};
+
+    model_memory_init(&model->memory, 0);
+    if (loaded_model_read_config(&model->loaded, config, &error) < 0 ||
+        loaded_model_read_weights(&model->loaded, weights, &model->memory, &error) < 0)
+        return fail(EXIT_USAGE, error.text, report);
+    if (prediction_has_classes(setup) && prediction_width(setup) > PREDICTION_CLASSES_MAX)
+        return fail(EXIT_USAGE, "float32 cannot number so many classes", report);
+    const struct machine_limits machine = machine_here();
+
+    model_memory_set_limit(&model->memory,
+                           budget_for(&machine, &(struct demand){.threads = 1}).heap_len);
+    return report_notes(&setup->notes, report);
+}
+
+int gradwire_compute_model_open(struct compute_model **out, const char *config, const char *weights,
+                                struct compute_model_shape *shape, char report[COMPUTE_REPORT_MAX])
+{
+    struct compute_model *model = calloc(1, sizeof *model);
+
+    if (model)
+        model->c_locale = newlocale(LC_ALL_MASK, "C", (locale_t)0);
+    if (!model || !model->c_locale) {
+        free(model);
+        return fail(EXIT_OTHER, "not enough memory to load the model", report);
+    }
+    const struct setup *setup = &model->loaded.setup;
+    const struct thread_settings settings = enter(model);
+    const int code = load(model, config, weights, report);
+
+    leave(&settings);
+    if (code != EXIT_DONE) {
+        gradwire_compute_model_free(model);
+        return code;
+    }
+    const bool is_regression = prediction_task(setup) == PREDICT_REGRESSION;
+
+    *shape =
+        (struct compute_model_shape){.answer_count = prediction_answer_count(setup),
+                                     .score_count = is_regression ? 0 : prediction_width(setup),
+                                     .has_classes = prediction_has_classes(setup)};
+    *out = model;
+    return EXIT_DONE;
+}
+
+void gradwire_compute_model_free(struct compute_model *model)
+{
+    loaded_model_close(&model->loaded);
+    freelocale(model->c_locale);
+    free(model);
+}
+
+static int parse(struct nn_data *out, const struct setup *setup, const struct compute_input *input,
+                 char report[COMPUTE_REPORT_MAX])
+{
+    const struct nn_contents contents = {.format = input->elements ? NN_ARRAYS : NN_TABLE,
+                                         .name = input->name,
+                                         .bytes = input->head,
+                                         .len = input->head_len,
+                                         .checks_pixel_order = true,
+                                         .elements = input->elements,
+                                         .elements_len = input->elements_len,
+                                         .numbers = input->elements ? NULL : &input->numbers,
+                                         .is_read_by_rows = true};
+    struct nn_data_options options = loaded_model_options(setup);
+    struct nn_notes notes;
+    struct nn_error error;
+
+    options.accepts_unusable |= !input->checks_values;
+    options.csv.separator = ',';
+    options.csv.decimal = '.';
+    options.csv.encoding = "UTF-8";
+    notes.count = 0;
+    const int err = nn_data_parse(out, setup->schema, &contents, &options, &notes, &error);
+
+    if (err < 0)
+        return fail(err == NN_ENOMEM ? EXIT_OTHER : EXIT_USAGE, error.text, report);
+    return report_notes(&notes, report);
+}
+
+int gradwire_compute_samples_open(struct compute_samples *samples,
+                                  const struct compute_model *model,
+                                  const struct compute_input *input,
+                                  char report[COMPUTE_REPORT_MAX])
+{
+    const struct thread_settings settings = enter(model);
+    struct block block = model->loaded.block;
+    struct nn_data data = {.samples = NULL};
+    const int code = parse(&data, &model->loaded.setup, input, report);
+
+    leave(&settings);
+    if (code != EXIT_DONE)
+        return code;
+    block.m = nn_dataset_count(data.samples);
+    *samples = (struct compute_samples){.data = data.samples,
+                                        .count = block.m,
+                                        .is_worth_threads = inference_threads_max(&block) > 1};
+    return EXIT_DONE;
+}
+
+void gradwire_compute_samples_close(struct compute_samples *samples)
+{
+    nn_dataset_free(samples->data);
+    samples->data = NULL;
+}
+
+struct results {
+    const struct setup *setup;
+    float *values; /* (samples, scores or answers) */
+    bool are_scores;
+};
+
+static bool keep_results(void *context, uint64_t first, size_t count, const float *outputs)
+{
+    const struct results *results = context;
+    const struct setup *setup = results->setup;
+    const size_t output_count = nn_model_outputs(setup->model);
+    const size_t width =
+        results->are_scores ? prediction_width(setup) : prediction_answer_count(setup);
+
+    for (size_t i = 0; i < count; i++) {
+        float *row = results->values + (first + i) * width;
+
+        if (results->are_scores)
+            prediction_scores(setup, outputs + i * output_count, row);
+        else
+            prediction_answers(setup, outputs + i * output_count, row);
+    }
+    return true;
+}
+
+static uint32_t count_threads(struct compute_model *model, const struct dataset_pass *pass,
+                              uint32_t limit)
+{
+    if (inference_threads_max(&pass->block) == 1)
+        return 1;
+    struct machine_limits machine = recent_machine();
+
+    if (limit > 0)
+        machine.cpu_share = machine.cpu_share > 0 ? min32(machine.cpu_share, limit) : limit;
+    return dataset_pass_fit(pass, &machine, 0, &model->memory);
+}
+
+/* How many of a block's samples one call takes.  The weights are read once for a whole batch. */
+static uint64_t samples_of_call(struct block block, uint32_t threads)
+{
+    const uint64_t left = block.m;
+
+    block.m = INFERENCE_BATCH;
+    const double each = ceil(call_cost_max * INFERENCE_BATCH / block_cost(&block));
+
+    return (uint64_t)fmin((double)left, threads * each);
+}
+
+/* NOLINTNEXTLINE(readability-non-const-parameter): keep_results writes to `out`. */
+int gradwire_compute_predict(struct compute_model *model, struct compute_samples *samples,
+                             float *out, bool wants_scores, uint32_t thread_limit,
+                             char report[COMPUTE_REPORT_MAX])
+{
+    struct results results = {&model->loaded.setup, out, wants_scores};
+    struct dataset_pass pass = {.setup = &model->loaded.setup,
+                                .model = model->loaded.inference,
+                                .data = samples->data,
+                                .first = samples->done,
+                                .block = model->loaded.block,
+                                .receive = keep_results,
+                                .context = &results};
+    struct nn_error error;
+
+    pass.block.m = samples->count - samples->done;
+    const uint32_t threads = count_threads(model, &pass, thread_limit);
+    /* New threads inherit the floating-point mode, so this comes before `enter`. */
+    struct layer_threads helpers = {.pool = compute_threads_take(threads, false),
+                                    .pool_size = threads,
+                                    .count = threads,
+                                    .keeps_denormals = true};
+    const struct thread_settings settings = enter(model);
+
+    pass.block.m = samples_of_call(pass.block, helpers.pool ? threads : 1);
+    const int code = dataset_pass_run(&pass, helpers.pool ? &helpers : NULL, &error);
+
+    leave(&settings);
+    compute_threads_return(helpers.pool);
+    samples->done += pass.block.m;
+    return code == EXIT_DONE ? EXIT_DONE : fail(code, error.text, report);
+}

@@ -1,0 +1,151 @@
+# SPDX-License-Identifier: MIT
+"""A model that is ready to predict in this process. compute/predict.h describes the C functions."""
+
+import contextlib
+import ctypes
+import functools
+import os
+import weakref
+from collections.abc import Iterator
+from ctypes import POINTER, byref, c_bool, c_char_p, c_size_t, c_uint32, c_uint64, c_void_p
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ._coordinator import Json, failure, to_json
+from ._frames import FILE, FrameParts
+from ._memory_file import memory_file
+from ._messages import reword
+from ._native import library
+from ._thread_limit import thread_limit
+from ._warnings import warn_caller, warning_in
+
+_Report = ctypes.c_char * (16 << 10)  # COMPUTE_REPORT_MAX
+_DIRECTORY = Path("/model")  # It does not exist. `reword` knows the files of a model by their names in a directory.
+_NPY_START = b"\x93NUMPY\1\0"
+
+
+class _Shape(ctypes.Structure):
+    _fields_ = [("answer_count", c_size_t), ("score_count", c_size_t), ("has_classes", c_bool)]
+
+
+class _Numbers(ctypes.Structure):
+    _fields_ = [
+        ("values", c_void_p),
+        ("is_f64", c_bool),
+        ("is_by_column", c_bool),
+        ("rows", c_size_t),
+        ("width", c_size_t),
+        ("is_number", c_char_p),
+    ]
+
+
+class _Input(ctypes.Structure):
+    _fields_ = [
+        ("name", c_char_p),
+        ("head", c_char_p),
+        ("head_len", c_size_t),
+        ("elements", c_void_p),
+        ("elements_len", c_size_t),
+        ("numbers", _Numbers),
+        ("checks_values", c_bool),
+    ]
+
+
+class _Samples(ctypes.Structure):
+    _fields_ = [("data", c_void_p), ("count", c_uint64), ("done", c_uint64), ("is_worth_threads", c_bool)]
+
+
+@functools.cache
+def _api() -> ctypes.CDLL:
+    api, samples = library("gradwire_compute"), POINTER(_Samples)
+    api.gradwire_compute_model_open.argtypes = POINTER(c_void_p), c_char_p, c_char_p, POINTER(_Shape), c_char_p
+    api.gradwire_compute_model_free.argtypes = (c_void_p,)
+    api.gradwire_compute_samples_open.argtypes = samples, c_void_p, POINTER(_Input), c_char_p
+    api.gradwire_compute_samples_close.argtypes = (samples,)
+    api.gradwire_compute_predict.argtypes = c_void_p, samples, c_void_p, c_bool, c_uint32, c_char_p
+    api.gradwire_compute_model_free.restype = api.gradwire_compute_samples_close.restype = None
+    return api
+
+
+@contextlib.contextmanager
+def _path_of(content: bytes) -> Iterator[bytes]:
+    with open(memory_file("model"), "wb") as file:
+        file.write(content)
+        file.flush()
+        yield b"/proc/self/fd/%d" % file.fileno()
+
+
+def _notes(code: int, report: bytes) -> list[str]:
+    """Raises the error instead if the call has failed."""
+    text = report.decode(errors="replace")
+    if code != 0:
+        raise failure(code, text, [_DIRECTORY])
+    return [reword(note, [_DIRECTORY]) for note in text.splitlines()]
+
+
+def _array_input(array: NDArray[Any]) -> _Input:
+    fields = (
+        f"{{'descr': {array.dtype.str!r}, 'fortran_order': {not array.flags.c_contiguous}, 'shape': {array.shape}}}"
+    )
+    head = _NPY_START + len(fields).to_bytes(2, "little") + fields.encode()
+    return _Input(b"x", head, len(head), array.ctypes.data, array.nbytes)
+
+
+def _frame_input(frame: FrameParts) -> _Input:
+    matrix = frame.numbers
+    numbers = _Numbers(
+        matrix.ctypes.data,
+        matrix.itemsize == 8,
+        not matrix.flags.c_contiguous,
+        len(matrix),
+        len(frame.is_number),
+        frame.is_number,
+    )
+    return _Input(FILE.encode(), frame.text, len(frame.text), None, 0, numbers)
+
+
+def _free(handle: c_void_p, pid: int) -> None:
+    if os.getpid() == pid:  # In the child of a fork, a thread of the parent may hold the model's lock.
+        _api().gradwire_compute_model_free(handle)
+
+
+class LoadedModel:
+    """Threads may share it, but the child of a fork needs its own."""
+
+    def __init__(self, config: Json, weights: bytes) -> None:
+        self._handle, shape, report = c_void_p(), _Shape(), _Report()
+        with _path_of(to_json(config).encode()) as config_path, _path_of(weights) as weights_path:
+            code = _api().gradwire_compute_model_open(byref(self._handle), config_path, weights_path, shape, report)
+        if code == 0:
+            weakref.finalize(self, _free, self._handle, os.getpid()).atexit = False  # A daemon thread may still use it.
+        text = report.value
+        for path, name in (config_path, "config.json"), (weights_path, "model.safetensors"):
+            text = text.replace(path + b":", bytes(_DIRECTORY / name) + b":")
+        self._notes = _notes(code, text)
+        self.answer_count: int = shape.answer_count
+        self.score_count: int = shape.score_count
+        self.has_classes: bool = shape.has_classes
+
+    def predict(self, x: NDArray[Any] | FrameParts, wants_scores: bool, check_values: bool) -> NDArray[np.float32]:
+        """Returns the scores or the answers of each sample. An array must be contiguous."""
+        api, samples, report = _api(), _Samples(), _Report()
+        given = _frame_input(x) if isinstance(x, FrameParts) else _array_input(x)
+        given.checks_values = check_values
+        try:
+            code = api.gradwire_compute_samples_open(samples, self._handle, given, report)
+            notes = self._notes + _notes(code, report.value)
+            out = np.empty((samples.count, self.score_count if wants_scores else self.answer_count), np.float32)
+            limit = (thread_limit() or 0) if samples.is_worth_threads else 0
+            while samples.done < samples.count:  # Python handles signals between the calls.
+                if code := api.gradwire_compute_predict(
+                    self._handle, samples, out.ctypes.data, wants_scores, limit, report
+                ):
+                    _notes(code, report.value)
+        finally:
+            api.gradwire_compute_samples_close(samples)
+        for note in notes:
+            warn_caller(warning_in(note) or note)
+        return out
