@@ -37,11 +37,13 @@ add_library(nn STATIC
   src/io/checked_rows.c
   src/data/augment.c
   src/kernels/best.c
+  src/kernels/rounding_proof.c
   src/ops/conv.c
   src/ops/conv_input.c
   src/ops/conv_output.c
   src/ops/conv_weight.c
   src/ops/correlate.c
+  src/ops/rounded.c
   src/ops/split.c
   src/ops/unfold.c
   src/ops/winograd.c
@@ -239,12 +241,16 @@ function(nn_loops file isa)
   target_sources(nn PRIVATE $<TARGET_OBJECTS:nn_${table}>)
 endfunction()
 
-foreach(file kernels steps tiles rows dots transforms blocked sparse losses masks norms pools)
+set(NN_AVX512 -mfma -mavx512f -mavx512dq -mavx512bw -mavx512vl -mprefer-vector-width=512)
+foreach(file kernels steps tiles rows dots transforms blocked sparse losses masks norms pools
+    rounding)
   nn_loops(${file} base)
   if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|amd64|AMD64")
     nn_loops(${file} avx2 -mavx2 -mfma)
-    nn_loops(${file} avx512 -mfma -mavx512f -mavx512dq -mavx512bw -mavx512vl
-      -mprefer-vector-width=512)
+    nn_loops(${file} avx512 ${NN_AVX512})
+    if(file MATCHES "^(rows|rounding)$")
+      nn_loops(${file} bf16 ${NN_AVX512} -mavx512bf16 -DBF16_PAIRS)
+    endif()
   endif()
 endforeach()
 

@@ -357,7 +357,7 @@ endforeach()
 set_property(TEST e2e_columns_dates_and_amounts e2e_columns_codes_and_words APPEND PROPERTY LABELS slow)
 
 gradwire_script_test(NAME e2e_engine LABELS e2e
-  COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/engine.py blocks slow_cpu_warns)
+  COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/engine.py blocks slow_cpu_warns bf16)
 gradwire_script_test(NAME e2e_engine_threads LABELS e2e threads
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/engine.py threads)
 foreach(case same_weights_on_nodes servers_and_federated resumes_without_the_file refusals baselines)

@@ -4,7 +4,7 @@
 import os
 import re
 
-from gradwire import CLASSES, SIDE, Place, check, finish, listen, main, one_line
+from gradwire import ALL_NODES, CLASSES, SIDE, Place, check, finish, listen, main, one_line, workers
 
 
 def threads():
@@ -17,6 +17,26 @@ def threads():
         for count in (1, 5):
             place.train(f"t{count}", "--standalone", 0, "--threads", count)
         check(place.hash("t1") == place.hash("t5"), "the weights depend on the threads")
+
+
+def bf16():
+    """Nodes with the instruction, if this CPU has it, and without it give the weights of one process."""
+    with Place(train=128, test=33, epochs=1, batch=64, leaf=16) as place:
+        place.config["model"] |= {"input": [SIDE, SIDE], "layers": [
+            {"conv": 20, "kernel": 3, "pad": 1}, "relu", {"conv": 17, "kernel": 3, "stride": 2}, "relu",
+            {"dense": 400}, "relu", {"dense": CLASSES}]}
+        place.write()
+        place.train("float32", "--standalone", 0)
+        place.config["model"]["math"] = "bf16"
+        place.write()
+        place.train("alone", "--standalone", 0, "--threads", 3)
+        run, port = listen(place, "mixed", 3, *ALL_NODES)
+        for node in [place.node(port, env=os.environ | {"GRADWIRE_ISA": isa}) for isa in ("", "avx2", "sse2")]:
+            finish(node)
+        finish(run)
+        check(len(workers(place, "mixed")) == 3, place.events("mixed"))
+        check(place.hash("mixed") == place.hash("alone"), "the weights depend on the instruction set")
+        check(place.hash("alone") != place.hash("float32"), "nothing was rounded")
 
 
 def slow_cpu_warns():
@@ -72,4 +92,4 @@ def blocks():
 
 
 if __name__ == "__main__":
-    main({function.__name__: function for function in (threads, slow_cpu_warns, blocks)})
+    main({function.__name__: function for function in (threads, bf16, slow_cpu_warns, blocks)})

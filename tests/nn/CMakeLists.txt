@@ -1,11 +1,14 @@
 # SPDX-License-Identifier: MIT
-foreach(module philox hash kernels steps tiles conv gemm model optim init leaf group dropout training)
+foreach(module philox hash kernels steps tiles conv gemm model optim init leaf group dropout training
+    rounding)
   gradwire_test(NAME test_${module} SOURCES test_${module}.c LIBS nn LABELS nn)
 endforeach()
 if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|amd64|AMD64")
   foreach(isa sse2 avx2)
     gradwire_program_test(NAME test_group_${isa} PROGRAM test_group ENVIRONMENT GRADWIRE_ISA=${isa}
       LABELS nn)
+    gradwire_program_test(NAME test_rounding_${isa} PROGRAM test_rounding
+      ENVIRONMENT GRADWIRE_ISA=${isa} LABELS nn)
   endforeach()
 endif()
 gradwire_test(NAME test_gradient SOURCES test_gradient.c nets.c reference.c LIBS nn LABELS nn heavy)

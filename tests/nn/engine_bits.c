@@ -2,8 +2,8 @@
 /*
  * The bits of gradients and outputs, on shapes that reach every blocking and fusion path.  The
  * expected hashes come from earlier kernels (commits 564f708, 6b54c4c and 0f4c96c), or for fast
- * math from its first version.  Each case also runs with its layers split into parts, and evaluates
- * in slices.  It needs no test library, so that it can be cross-compiled.
+ * math and bfloat16 from their first versions.  Each case also runs with its layers split into
+ * parts, and evaluates in slices.  It needs no test library, so that it can be cross-compiled.
  */
 #include "nn/parallel.h"
 
@@ -75,6 +75,12 @@ static const struct example fast_examples[] = {
      0xa677ec01fabace34},
     {"[1,5,7]", BLOCKED, 8, 0xd97a789ec0f40ac6},
     {"[1,3,5]", BLOCKED, 33, 0x8e9b19936b753e4d},
+};
+
+static const struct example bf16_examples[] = {
+    {"[2,9,8]", RESIDUAL, 7, 0x27adbfdad223ee0a},   {"[1,6,7]", STRIDED, 3, 0x8c5c5a2b188a004d},    {"[1,6,7]", STRIDED, 32, 0xe5770a1b9fb7e714},
+    {"[2,5,6]", SHORTCUTS, 11, 0x4da15bad4c7500c5}, {"[1,2,2]", GATED(266), 8, 0x003db09666aac91d}, {"[301]", DENSE, 1, 0x43b73436c5063956},
+    {"[301]", DENSE, 21, 0xf8a8419cceda3a48},
 };
 
 static uint32_t available(void *context)
@@ -168,6 +174,8 @@ int main(void)
         wrong += is_wrong(&examples[i], "standard", &config);
     for (size_t i = 0; i < sizeof fast_examples / sizeof *fast_examples; i++)
         wrong += is_wrong(&fast_examples[i], "fast", &config);
+    for (size_t i = 0; i < sizeof bf16_examples / sizeof *bf16_examples; i++)
+        wrong += is_wrong(&bf16_examples[i], "bf16", &config);
     printf("%s: %zu wrong, %zu loops split\n", nn_isa(), wrong, splits);
     return wrong > 0 || splits == 0;
 }

@@ -10,7 +10,7 @@
 #include <math.h>
 #include <string.h>
 
-enum { ROUNDS = 60, SLACK = 16 };
+enum { ROUNDS = 60, BF16_ROUNDS = 12, SLACK = 16 };
 
 /* One layer, perhaps with a pool behind it, and what a pass needs. */
 struct rig {
@@ -224,11 +224,12 @@ static void check_rig(struct rig *rig)
 
 START_TEST(conv__equals_plain_loops_for_every_shape)
 {
-    for (uint64_t round = 0; round < ROUNDS; round++) {
+    for (uint64_t round = 0; round < ROUNDS + BF16_ROUNDS; round++) {
         const uint32_t groups = round % 4 == 0 ? 1 + draw(round, 2, 3) : 1;
+        const bool rounds = round >= ROUNDS; /* which changes no small whole number */
         struct nn_layer layers[2] = {
             {.kind = NN_CONV,
-             .units = groups * (1 + draw(round, 3, 7)),
+             .units = groups * ((rounds ? 16 : 1) + draw(round, 3, 7)),
              .kernel = {1 + draw(round, 4, 5), 1 + draw(round, 5, 5)},
              .stride = {1 + draw(round, 6, 3) / 2, 1 + draw(round, 7, 3) / 2},
              .groups = groups,
@@ -240,7 +241,8 @@ START_TEST(conv__equals_plain_loops_for_every_shape)
                                                              9 + draw(round, 13, 5),
                                                              9 + draw(round, 14, 5)},
                                                    .layers = layers,
-                                                   .count = 1 + round % 2};
+                                                   .count = 1 + round % 2,
+                                                   .bf16_math = rounds};
         struct rig rig;
 
         open_rig(&rig, round, &description);
@@ -279,7 +281,7 @@ END_TEST
 
 START_TEST(dense__equals_plain_loops_for_every_shape)
 {
-    for (uint64_t round = 0; round < ROUNDS; round++) {
+    for (uint64_t round = 0; round < ROUNDS + BF16_ROUNDS; round++) {
         const struct nn_layer layer = {
             .kind = NN_DENSE, .units = 1 + draw(round, 2, 50), .no_bias = round % 4 == 0};
         struct rig rig;
@@ -288,7 +290,8 @@ START_TEST(dense__equals_plain_loops_for_every_shape)
                  &(struct nn_description){
                      .input = {1 + draw(round, 3, 9), 1 + draw(round, 4, 9), 1 + draw(round, 5, 9)},
                      .layers = &layer,
-                     .count = 1});
+                     .count = 1,
+                     .bf16_math = round >= ROUNDS});
         check_rig(&rig);
         close_rig(&rig);
     }

@@ -303,7 +303,9 @@ START_TEST(group__matches_single_leaves_for_every_kind_of_step)
         "{\"input\": [400], \"loss\": \"cross_entropy\", \"layers\": [\"batch_norm\", {\"dense\": "
         "410},"
         "\"batch_norm\", \"relu\", {\"dropout\": 0.5}, {\"dense\": 400}, \"layer_norm\", \"tanh\", "
-        "{\"dense\": 5}, \"softmax\", \"layer_norm\"]}"};
+        "{\"dense\": 5}, \"softmax\", \"layer_norm\"]}",
+        "{\"input\": [401], \"loss\": \"mse\", \"math\": \"bf16\", \"layers\": [{\"dense\": 411},"
+        "\"relu\", {\"dense\": 400}, \"gelu\", {\"dense\": 150}, {\"dense\": 3}]}"};
 
     for (size_t i = 0; i < COUNT(models); i++) {
         struct nn_model *model = open_model(models[i]);

@@ -69,7 +69,7 @@ class ModelTest(unittest.TestCase):
             copy = fast.__sklearn_clone__()
             copy.fit(images, labels, epochs=1)
             self.assertEqual(copy.weights_xxh3, expected.weights_xxh3)
-        with self.assertRaisesRegex(gradwire.InputError, 'model.math.*must be "standard" or "fast", got "quick"'):
+        with self.assertRaisesRegex(gradwire.InputError, 'model.math.*must be "fast", .* or "bf16", got "quick"'):
             gradwire.Model([1, 4, 4], network, math="quick")
 
     def test_remote_node(self):

@@ -186,6 +186,9 @@ struct nn_description {
     /* Winograd's algorithm for 3 x 3 convolutions: faster, and rounds differently.  Its bits too
      * are the same on every processor and in any number of threads. */
     bool fast_math;
+    /* Training rounds the operands of dense layers and direct convolutions to bfloat16.  Processors
+     * without an instruction for that emulate it, and get the same bits. */
+    bool bf16_math;
 };
 
 struct nn_model; /* opaque, immutable once built: threads may share it */

@@ -25,12 +25,17 @@ struct leaf {
     unsigned eax, ebx, ecx, edx;
 };
 
-static struct leaf read_leaf(unsigned number)
+static struct leaf read_subleaf(unsigned number, unsigned subleaf)
 {
     struct leaf leaf = {0, 0, 0, 0};
 
-    __get_cpuid_count(number, 0, &leaf.eax, &leaf.ebx, &leaf.ecx, &leaf.edx);
+    __get_cpuid_count(number, subleaf, &leaf.eax, &leaf.ebx, &leaf.ecx, &leaf.edx);
     return leaf;
+}
+
+static struct leaf read_leaf(unsigned number)
+{
+    return read_subleaf(number, 0);
 }
 
 static bool has_all(unsigned bits, unsigned wanted)
@@ -83,6 +88,8 @@ static void read_features(struct cpu *cpu)
         CPU_AVX | (basic.ecx & bit_FMA ? CPU_FMA : 0u) | (amd.ecx & bit_FMA4 ? CPU_FMA4 : 0u);
     cpu->avx2_fma = (extended.ebx & bit_AVX2) && (basic.ecx & bit_FMA);
     cpu->avx512 = cpu->avx2_fma && has_all(extended.ebx, avx512) && has_all(state, STATE_AVX512);
+    if (cpu->avx512 && extended.eax >= 1 && (read_subleaf(7, 1).eax & bit_AVX512BF16))
+        cpu->extensions |= CPU_AVX512_BF16;
 }
 
 struct cpu cpu_read(void)

@@ -17,7 +17,8 @@ enum cpu_extension {
     CPU_FMA = 1 << 3,
     CPU_FMA4 = 1 << 4,
     CPU_3DNOW = 1 << 5,
-    CPU_SVE = 1 << 6
+    CPU_SVE = 1 << 6,
+    CPU_AVX512_BF16 = 1 << 7
 };
 
 struct cpu {

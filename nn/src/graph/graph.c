@@ -399,6 +399,7 @@ static int add_nodes(struct build b)
         if (err < 0)
             return err;
         b.graph->nodes[i].fast_math = b.description->fast_math;
+        b.graph->nodes[i].bf16_math = b.description->bf16_math;
     }
     return 0;
 }

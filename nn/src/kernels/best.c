@@ -9,6 +9,7 @@
 #include "nn/parallel.h"
 #include "norms.h"
 #include "pools.h"
+#include "rounding.h"
 #include "sparse.h"
 #include "steps.h"
 #include "tiles.h"
@@ -112,6 +113,21 @@ const struct norms *norms_best(void)
 const struct pools *pools_best(void)
 {
     BEST(pools);
+}
+
+const struct rounding *rounding_best(void)
+{
+#if defined(__x86_64__)
+    static _Atomic int has_instruction = -1;
+
+    if (has_instruction < 0) {
+        has_instruction = chosen() == CPU_AVX512 && (cpu_read().extensions & CPU_AVX512_BF16) &&
+                          rounding_agrees(&rounding_bf16, &rounding_avx512);
+    }
+    if (has_instruction)
+        return &rounding_bf16;
+#endif
+    BEST(rounding);
 }
 
 const struct sparse *sparse_best(void)

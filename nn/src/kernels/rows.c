@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /*
- * The matrix product `struct rows`, compiled once for each instruction set.
+ * The matrix product `struct rows`, compiled once for each instruction set.  With BF16_PAIRS its
+ * operands are words of two terms (rounding.h).
  *
  * DESIGN: a tile of ROWS x PANEL sums stays in registers while a block of terms goes by.  Between
  * blocks the sums wait in y, which changes no bit.  With many rows, a block of x is first packed
@@ -9,6 +10,7 @@
  */
 #include "../base/sizes.h"
 #include "lanes.h"
+#include "rounding.h"
 #include "tiles.h"
 
 #include <assert.h>
@@ -71,7 +73,10 @@ INLINE vec load(const struct tile *tile, const float *from, struct shape shape)
 /* In an unrolled loop gcc would move the sums from register to register. */
 INLINE vec fma_in_place(vec a, vec b, vec sum)
 {
-#if defined(__AVX2__)
+#if defined(BF16_PAIRS)
+    __asm__("vdpbf16ps %2, %1, %0" : "+v"(sum) : "v"(a), "v"(b));
+    return sum;
+#elif defined(__AVX2__)
     __asm__("vfmadd231ps %2, %1, %0" : "+v"(sum) : "v"(a), "v"(b));
     return sum;
 #else
@@ -342,8 +347,8 @@ static void run_transposed(const struct rows *job, struct block block, struct ti
         const size_t later = i + PACKED_ROWS;
 
         if (i % PACKED_ROWS == 0) {
-            FOR_ISA(tiles).copy(&(struct copy){packed, PACKED_ROWS, a + i, job->a_term, tile.terms,
-                                               size_min(job->rows - i, PACKED_ROWS)});
+            tiles_best()->copy(&(struct copy){packed, PACKED_ROWS, a + i, job->a_term, tile.terms,
+                                              size_min(job->rows - i, PACKED_ROWS)});
         }
         if (is_narrow) {
             const size_t next =

@@ -404,8 +404,10 @@ static int check_top(json_t *root, struct nn_error *error)
             i++;
         if (strcmp(key, "fuse") == 0 && !json_is_boolean(value))
             return refuse(&(struct place){.error = error}, key, "true or false", value);
-        if (strcmp(key, "math") == 0 && !is_text(value, "standard") && !is_text(value, "fast"))
-            return refuse(&(struct place){.error = error}, key, "\"standard\" or \"fast\"", value);
+        if (strcmp(key, "math") == 0 && !is_text(value, "standard") && !is_text(value, "fast") &&
+            !is_text(value, "bf16"))
+            return refuse(&(struct place){.error = error}, key,
+                          "\"fast\", \"standard\" or \"bf16\"", value);
         if (allowed[i] == NULL)
             return unknown_key(&(struct place){.error = error}, key, allowed);
     }
@@ -415,12 +417,13 @@ static int check_top(json_t *root, struct nn_error *error)
 static int build(struct nn_model **out, const json_t *root, struct nn_shape input,
                  const struct expansion *expansion, struct nn_error *error)
 {
+    const json_t *math = json_object_get(root, "math");
     struct nn_layer layers[GRAPH_NODES_MAX];
     struct nn_description description = {.input = input,
                                          .layers = layers,
                                          .unfused = json_is_false(json_object_get(root, "fuse")),
-                                         .fast_math =
-                                             !is_text(json_object_get(root, "math"), "standard")};
+                                         .fast_math = !is_text(math, "standard"),
+                                         .bf16_math = is_text(math, "bf16")};
     int err = parse_layers(expansion->layers, layers, &description.count, error);
 
     if (err == 0)

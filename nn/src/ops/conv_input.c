@@ -6,6 +6,7 @@
  */
 #include "../kernels/tiles.h"
 #include "conv.h"
+#include "rounded.h"
 #include "signs.h"
 #include "unfold.h"
 
@@ -43,7 +44,7 @@ static struct image image_of_dy(const struct node *node, size_t count)
         image.before[k] = (l->kernel[k] - 1) / l->stride[k] - l->pad[k] / l->stride[k];
         image.after[k] = size_max(end, image.size[k]) - image.size[k];
     }
-    return image_layout(image, correlation_skips_padding(count));
+    return image_layout(image, correlation_skips_padding(node, count));
 }
 
 static bool unfolds(const struct node *node, size_t count)
@@ -214,7 +215,9 @@ void conv_input_gradient(const struct op_pass *pass, const float *dy)
                       .c = {.image = image_of_dy(node, pass->count),
                             .in = l->units / l->groups,
                             .out = node->in.channels / l->groups,
-                            .rows_first = true},
+                            .rows_first = true,
+                            .skips_padding = correlation_skips_padding(node, pass->count),
+                            .rounds = rounded_applies(node)},
                       .unfolds = unfolds(node, pass->count)};
 
     if (p.unfolds)

@@ -3,6 +3,7 @@
  * before it leaves the cache. */
 #include "../kernels/tiles.h"
 #include "conv.h"
+#include "rounded.h"
 #include "unfold.h"
 
 enum { LANES = 16, PACK_MAX = 512 /* vectors of a channel */, BAND_FLOATS = 1024 /* likewise */ };
@@ -37,14 +38,15 @@ static struct forward forward_of(const struct node *node, const struct tail *tai
     const struct node *pool = tail->pool;
     const size_t rows = pool ? pool->out.height * pool->layer.kernel[0] : node->out.height;
     const size_t cols = pool ? pool->out.width * pool->layer.kernel[1] : node->out.width;
-    struct forward f = {
-        .c = {.image = image_of_input(node, count, correlation_skips_padding(count)),
-              .axis = {{rows, l->kernel[0], l->stride[0], l->pad[0]},
-                       {cols, l->kernel[1], l->stride[1], l->pad[1]}},
-              .in = node->in.channels / l->groups,
-              .out = l->units / l->groups},
-        .row = cols * count,
-        .band = rows};
+    const bool skips_padding = correlation_skips_padding(node, count);
+    struct forward f = {.c = {.image = image_of_input(node, count, skips_padding),
+                              .axis = {{rows, l->kernel[0], l->stride[0], l->pad[0]},
+                                       {cols, l->kernel[1], l->stride[1], l->pad[1]}},
+                              .in = node->in.channels / l->groups,
+                              .out = l->units / l->groups,
+                              .skips_padding = skips_padding},
+                        .row = cols * count,
+                        .band = rows};
 
     f.unfolds = f.c.image.floats > 0 && unfold_applies(node, count);
     if (should_pack(&f, pool != NULL))
@@ -173,6 +175,7 @@ void conv_output(const struct op_pass *pass)
     f.pass = pass;
     f.c.weights = pass->weights + node->at.weight;
     f.c.bias = node->layer.no_bias ? NULL : pass->weights + node->at.bias;
+    f.c.rounds = pass->training && rounded_applies(node);
     if (f.unfolds)
         f.c.image = image_in_place(f.c.image);
     image_load(&f.c.image, pass, pass->x[0], pass->scratch);

@@ -11,6 +11,7 @@
 #include "../kernels/tiles.h"
 #include "conv.h"
 #include "correlate.h"
+#include "rounded.h"
 
 #include <assert.h>
 
@@ -91,7 +92,7 @@ static void direct_cell(const struct direct *d, struct range units, struct range
         job.x_run = l->stride[0] * d->image.row;
         job.y_row = node_fan_in(node);
         job.y = d->pass->grad + node->at.weight + i * job.y_row + weights.first;
-        tiles_best()->dots(&job);
+        (rounded_applies(node) ? rounded_dots : tiles_best()->dots)(&job);
         i += job.rows;
     }
 }
@@ -188,7 +189,7 @@ static size_t transposed_samples_max(const struct node *node)
     const struct nn_layer *l = &node->layer;
 
     if (size_min(node->in.channels, l->units) / l->groups < CHANNELS_MIN ||
-        l->kernel[0] * l->kernel[1] > TAPS_MAX)
+        l->kernel[0] * l->kernel[1] > TAPS_MAX || rounded_applies(node))
         return 0;
     return is_pointwise(node) ? SHORT_POSITIONS / positions_of(node->out, 1) : SIZE_MAX;
 }

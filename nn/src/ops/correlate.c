@@ -2,6 +2,7 @@
 #include "correlate.h"
 
 #include "../kernels/tiles.h"
+#include "rounded.h"
 
 #include <string.h>
 
@@ -113,9 +114,10 @@ size_t image_column(const struct image *image, size_t x)
     return x % image->phases * image->phase + x / image->phases * image->column;
 }
 
-bool correlation_skips_padding(size_t count)
+/* Each pixel at the border would round its weights anew. */
+bool correlation_skips_padding(const struct node *node, size_t count)
 {
-    return count % ROWS_PANEL == 0;
+    return count % ROWS_PANEL == 0 && !rounded_applies(node);
 }
 
 size_t correlation_workspace(size_t terms)
@@ -151,7 +153,7 @@ static struct span next_span(const struct correlation *c, int idx, size_t first,
     struct range taps = {0, axis->taps};
     size_t next = end;
 
-    if (correlation_skips_padding(c->image.count)) {
+    if (c->skips_padding) {
         taps = taps_inside(axis, c->image.size[idx], first);
         for (next = first + 1; next < end; next++) {
             const struct range other = taps_inside(axis, c->image.size[idx], next);
@@ -243,7 +245,10 @@ static void correlate_spans(const struct correlation *c, const struct patch *pat
         job.a = c->weights + i * job.a_row;
         job.x = x + i / c->out * c->in * c->image.plane;
         job.start = c->bias == NULL ? NULL : c->bias + i;
-        tiles_best()->rows(&job);
+        if (c->rounds)
+            rounded_rows(&job, 1);
+        else
+            tiles_best()->rows(&job);
         job.y += job.rows * job.y_row;
     }
 }

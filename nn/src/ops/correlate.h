@@ -61,6 +61,8 @@ struct correlation {
     const float *weights; /* (groups, out, terms) */
     bool rows_first;      /* terms are (tap row, in, tap column), not (in, tap row, tap column) */
     const float *bias;    /* or NULL */
+    bool skips_padding;
+    bool rounds; /* its operands, as in rounded.h */
 };
 
 /* Some of the outputs, and where they go. */
@@ -72,7 +74,7 @@ struct patch {
     float *workspace;
 };
 
-bool correlation_skips_padding(size_t count);
+bool correlation_skips_padding(const struct node *node, size_t count);
 
 size_t correlation_workspace(size_t terms); /* floats */
 

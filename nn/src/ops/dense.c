@@ -9,13 +9,15 @@
 
 #include "../kernels/kernels.h"
 #include "../kernels/sparse.h"
+#include "rounded.h"
 #include "split.h"
 
 #include <float.h>
 #include <string.h>
 
 /* The start of the factors.  After it, from the next cache line on, come x transposed, in panels of
- * (count, width) so that a tile reads contiguous memory, and then dy. */
+ * (count, width) so that a tile reads contiguous memory, and then dy.  A node that
+ * rounds has words in its panels, and the words of dy between these and dy itself. */
 struct factors_head {
     uint32_t largest_x; /* the bits of its magnitude */
     bool skips;         /* the zeros of dy */
@@ -40,43 +42,68 @@ static size_t cost_of(const struct op_pass *pass)
     return pass->node->layer.units * shape_size(pass->node->in) * size_max(pass->count, 8);
 }
 
-void dense_output_range(const struct op_pass *pass, struct range part, const float *next_x)
+struct rows dense_output_job(const struct op_pass *pass, struct range part)
 {
     const struct node *node = pass->node;
-    const size_t units = part.end - part.first, count = pass->count, inputs = shape_size(node->in);
-    const float *weight = pass->weights + node->at.weight + part.first * inputs;
-    const float *bias = node->layer.no_bias ? NULL : pass->weights + node->at.bias + part.first;
-    float *y = pass->y + part.first * count;
+    const size_t count = pass->count, inputs = shape_size(node->in);
 
-    if (count > 1) {
-        tiles_best()->rows(&(struct rows){.rows = units,
-                                          .cols = count,
-                                          .terms = inputs,
-                                          .a = weight,
-                                          .a_row = inputs,
-                                          .a_term = 1,
-                                          .x = pass->x[0],
-                                          .x_row = count,
-                                          .start = bias,
-                                          .streams = next_x == NULL,
-                                          .next_x = next_x,
-                                          .y = y,
-                                          .y_row = count});
+    return (struct rows){.rows = part.end - part.first,
+                         .cols = count,
+                         .terms = inputs,
+                         .a = pass->weights + node->at.weight + part.first * inputs,
+                         .a_row = inputs,
+                         .a_term = 1,
+                         .x = pass->x[0],
+                         .x_row = count,
+                         .start = node->layer.no_bias ? NULL
+                                                      : pass->weights + node->at.bias + part.first,
+                         .y = pass->y + part.first * count,
+                         .y_row = count};
+}
+
+struct rows dense_input_gradient_job(const struct op_pass *pass, struct range part)
+{
+    const struct node *node = pass->node;
+    const size_t count = pass->count, inputs = shape_size(node->in);
+
+    return (struct rows){.rows = part.end - part.first,
+                         .cols = count,
+                         .terms = node->layer.units,
+                         .a = pass->weights + node->at.weight + part.first,
+                         .a_row = 1,
+                         .a_term = inputs,
+                         .x = pass->dy,
+                         .x_row = count,
+                         .streams = part.end - part.first == inputs,
+                         .y = pass->dx[0] + part.first * count,
+                         .y_row = count};
+}
+
+void dense_output_range(const struct op_pass *pass, struct range part, const float *next_x)
+{
+    struct rows job = dense_output_job(pass, part);
+
+    job.streams = next_x == NULL;
+    job.next_x = next_x;
+    if (pass->training && rounded_applies(pass->node)) {
+        rounded_rows(&job, 1);
+    } else if (pass->count > 1) {
+        tiles_best()->rows(&job);
     } else {
-        tiles_best()->dots(&(struct dots){.rows = units,
+        tiles_best()->dots(&(struct dots){.rows = job.rows,
                                           .cols = 1,
                                           .runs = 1,
-                                          .len = inputs,
-                                          .a = weight,
-                                          .a_row = inputs,
-                                          .x = pass->x[0],
+                                          .len = job.terms,
+                                          .a = job.a,
+                                          .a_row = job.a_row,
+                                          .x = job.x,
                                           .at = &(size_t){0},
-                                          .y = y,
+                                          .y = job.y,
                                           .y_row = 1});
-        for (size_t i = 0; i < units && bias != NULL; i++)
-            y[i] += bias[i];
+        for (size_t i = 0; i < job.rows && job.start != NULL; i++)
+            job.y[i] += job.start[i];
     }
-    tail_forward(&pass->tail, y, units * count);
+    tail_forward(&pass->tail, job.y, job.rows * job.cols);
 }
 
 static void forward_units(const void *arg, struct part part)
@@ -89,33 +116,27 @@ static void forward(const struct op_pass *pass)
     split(pass, pass->node->layer.units, cost_of(pass), forward_units, pass);
 }
 
+static void multiply(const struct node *node, const struct rows *job)
+{
+    if (rounded_applies(node))
+        rounded_rows(job, 1);
+    else
+        tiles_best()->rows(job);
+}
+
 void dense_input_gradient_range(const struct op_pass *pass, struct range part)
 {
-    const struct node *node = pass->node;
-    const size_t units = node->layer.units, count = pass->count, inputs = shape_size(node->in);
-    const float *weight = pass->weights + node->at.weight + part.first;
-    float *dx = pass->dx[0] + part.first * count;
-    const struct rows side_by_side = {.rows = part.end - part.first,
-                                      .cols = count,
-                                      .terms = units,
-                                      .a = weight,
-                                      .a_row = 1,
-                                      .a_term = inputs,
-                                      .x = pass->dy,
-                                      .x_row = count,
-                                      .streams = part.end - part.first == inputs,
-                                      .y = dx,
-                                      .y_row = count};
+    const struct rows side_by_side = dense_input_gradient_job(pass, part);
     const struct rows single = {.rows = 1,
-                                .cols = part.end - part.first,
-                                .terms = units,
+                                .cols = side_by_side.rows,
+                                .terms = side_by_side.terms,
                                 .a = pass->dy,
                                 .a_term = 1,
-                                .x = weight,
-                                .x_row = inputs,
-                                .y = dx};
+                                .x = side_by_side.a,
+                                .x_row = side_by_side.a_term,
+                                .y = side_by_side.y};
 
-    tiles_best()->rows(count == 1 ? &single : &side_by_side);
+    multiply(pass->node, pass->count == 1 ? &single : &side_by_side);
 }
 
 static void backward_inputs(const void *arg, struct part part)
@@ -139,16 +160,17 @@ static void backward_units(const void *arg, struct part part)
     const struct op_pass *pass = arg;
     const size_t count = pass->count, inputs = shape_size(pass->node->in);
 
-    tiles_best()->rows(&(struct rows){.rows = part.end - part.first,
-                                      .cols = inputs,
-                                      .terms = count,
-                                      .a = pass->dy + part.first * count,
-                                      .a_row = count,
-                                      .a_term = 1,
-                                      .x = count > 1 ? transposed_x(pass) : pass->x[0],
-                                      .x_row = inputs,
-                                      .y = pass->grad + pass->node->at.weight + part.first * inputs,
-                                      .y_row = inputs});
+    multiply(pass->node,
+             &(struct rows){.rows = part.end - part.first,
+                            .cols = inputs,
+                            .terms = count,
+                            .a = pass->dy + part.first * count,
+                            .a_row = count,
+                            .a_term = 1,
+                            .x = count > 1 ? transposed_x(pass) : pass->x[0],
+                            .x_row = inputs,
+                            .y = pass->grad + pass->node->at.weight + part.first * inputs,
+                            .y_row = inputs});
 }
 
 static bool backward(const struct op_pass *pass)
@@ -193,14 +215,30 @@ static size_t head_floats(const struct node *node, size_t count)
     return whole_lines((sizeof(struct factors_head) + masks * sizeof(uint64_t)) / sizeof(float));
 }
 
+static size_t rounded_dy_offset(const struct node *node, size_t count)
+{
+    const size_t panels = div_ceil(shape_size(node->in), ROUNDED_PANEL);
+
+    return head_floats(node, count) +
+           panels * ROUNDED_PANEL * rounding_words(rounding_best(), count);
+}
+
+static size_t dy_offset(const struct node *node, size_t count)
+{
+    if (!rounded_applies(node))
+        return head_floats(node, count) + shape_size(node->in) * count;
+    return rounded_dy_offset(node, count) +
+           whole_lines(node->layer.units * rounding_words(rounding_best(), count));
+}
+
 size_t dense_factors_size(const struct node *node, size_t count)
 {
-    return head_floats(node, count) + (shape_size(node->in) + node->layer.units) * count;
+    return dy_offset(node, count) + node->layer.units * count;
 }
 
 float *dense_factors_dy(const struct node *node, float *factors, size_t count)
 {
-    return factors + head_floats(node, count) + shape_size(node->in) * count;
+    return factors + dy_offset(node, count);
 }
 
 /* The inputs of the panel that holds input `col`.  Panels are those of struct sparse while the
@@ -233,8 +271,33 @@ static void expand_panel(struct sparse_rows *job, size_t units)
     sparse_best()->rows(job);
 }
 
-void dense_expand(const struct node *node, const float *factors, size_t count,
-                  const struct nn_tile *tile, const struct nn_merge *out)
+static void expand_rounded(const struct node *node, const float *factors, size_t count,
+                           const struct nn_tile *tile, const struct nn_merge *out)
+{
+    const size_t words = rounding_words(rounding_best(), count), end = tile->col + tile->cols;
+    const float *x = factors + head_floats(node, count);
+    struct rows job = {.rows = tile->rows,
+                       .terms = words,
+                       .a = factors + rounded_dy_offset(node, count) + tile->row * words,
+                       .a_row = words,
+                       .a_term = 1,
+                       .x_row = ROUNDED_PANEL,
+                       .merges = out->merges,
+                       .y_level = (ptrdiff_t)out->stride,
+                       .y_row = tile->cols};
+
+    for (size_t col = tile->col; col < end; col += job.cols) {
+        const size_t within = col % ROUNDED_PANEL;
+
+        job.cols = size_min(end - col, ROUNDED_PANEL - within);
+        job.x = x + (col - within) * words + within;
+        job.y = out->top + (col - tile->col);
+        rounding_best()->rows(&job);
+    }
+}
+
+static void expand_floats(const struct node *node, const float *factors, size_t count,
+                          const struct nn_tile *tile, const struct nn_merge *out)
 {
     const struct factors_head *head = (const void *)factors;
     const size_t inputs = shape_size(node->in), end = tile->col + tile->cols;
@@ -277,6 +340,12 @@ void dense_expand(const struct node *node, const float *factors, size_t count,
                                           .y = y,
                                           .y_row = tile->cols});
     }
+}
+
+void dense_expand(const struct node *node, const float *factors, size_t count,
+                  const struct nn_tile *tile, const struct nn_merge *out)
+{
+    (rounded_applies(node) ? expand_rounded : expand_floats)(node, factors, count, tile, out);
 }
 
 static bool product_is_finite(const struct node *node, const float *factors, size_t count)
@@ -329,12 +398,29 @@ static void pack_x(const void *arg, struct part part)
     }
 }
 
+/* The items are those of pack_x. */
+static void round_x(const void *arg, struct part part)
+{
+    const struct packing *packing = arg;
+    const struct op_pass *pass = packing->pass;
+    const size_t count = pass->count, words = rounding_words(rounding_best(), count);
+    const size_t end = size_min(part.end * SPARSE_COLS_MAX, shape_size(pass->node->in));
+
+    static_assert(SPARSE_COLS_MAX % ROUNDED_PANEL == 0, "an item is whole panels");
+    for (size_t col = part.first * SPARSE_COLS_MAX; col < end; col += ROUNDED_PANEL) {
+        rounded_transpose(&(struct unrounded){pass->x[0] + col * count, NULL, count,
+                                              size_min(end - col, ROUNDED_PANEL), count},
+                          packing->to + col * words);
+    }
+}
+
 void dense_factor_x(const struct op_pass *pass, float *factors)
 {
     const size_t inputs = shape_size(pass->node->in), values = inputs * pass->count;
     struct factors_head *head = (void *)factors;
 
-    split(pass, div_ceil(inputs, SPARSE_COLS_MAX), 2 * values * COST_OF_VALUE, pack_x,
+    split(pass, div_ceil(inputs, SPARSE_COLS_MAX), 2 * values * COST_OF_VALUE,
+          rounded_applies(pass->node) ? round_x : pack_x,
           &(struct packing){pass, factors + head_floats(pass->node, pass->count)});
     head->largest_x = kernels_best()->magnitude(pass->x[0], values);
 }
@@ -348,6 +434,8 @@ static bool product_is_bounded(const struct op_pass *pass, const struct factors_
     float largest[2];
 
     memcpy(largest, bits, sizeof largest);
+    if (largest[0] > FLT_MAX / 2 || largest[1] > FLT_MAX / 2) /* may be rounded to infinity */
+        return false;
     return (double)pass->count * (double)largest[0] * (double)largest[1] < (double)FLT_MAX / 2.0;
 }
 
@@ -359,7 +447,13 @@ bool dense_factor_dy(const struct op_pass *pass, float *factors, float *bias)
     float *dy = dense_factors_dy(node, factors, count);
 
     tail_backward(&pass->tail, pass->y, pass->dy, units * count);
-    head->skips = head->largest_x < INFINITY_BITS && should_skip(pass, head->masks);
+    if (rounded_applies(node)) {
+        rounding_best()->along(&(struct unrounded){pass->dy, NULL, count, units, count},
+                               factors + rounded_dy_offset(node, count),
+                               rounding_words(rounding_best(), count));
+    } else {
+        head->skips = head->largest_x < INFINITY_BITS && should_skip(pass, head->masks);
+    }
     if (dy != pass->dy)
         memcpy(dy, pass->dy, units * count * sizeof *dy);
     if (bias != NULL) {

@@ -8,8 +8,13 @@
  * by tile.  The bits are those of op_dense.backward.
  */
 #include "../base/sizes.h"
+#include "../kernels/tiles.h"
 #include "nn/internal/merge.h"
 #include "op.h"
+
+/* The products for some units of pass->y before the tail, and for some inputs of pass->dx[0]. */
+struct rows dense_output_job(const struct op_pass *pass, struct range part);
+struct rows dense_input_gradient_job(const struct op_pass *pass, struct range part);
 
 /* Writes some units of pass->y, on this thread.  next_x is a hint that the weights are in the cache
  * and that this x is read next; or NULL. */

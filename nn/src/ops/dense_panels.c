@@ -10,6 +10,7 @@
 
 #include "../kernels/sparse.h"
 #include "dense.h"
+#include "rounded.h"
 #include "split.h"
 
 #include <string.h>
@@ -19,6 +20,7 @@ enum {
     CACHED_WEIGHTS = 64 * 1024, /* of a panel that is not packed */
     PANEL_STEP = 24,            /* such a panel fills whole tiles of struct rows */
     SAMPLES_MIN = 16,           /* fewer take as long in place, where they share a vector */
+    ROUNDED_LEAVES = 16,        /* that share the rounding of a weight */
     PACKING_SAMPLES = 12        /* packing a weight costs as much as using it for so many */
 };
 
@@ -53,6 +55,11 @@ static const float *operand_of(const struct op_pass *pass, enum dense_product pr
     return product == DENSE_OUTPUT ? pass->x[0] : pass->dy;
 }
 
+static bool rounds(const struct op_pass *pass)
+{
+    return pass->training && rounded_applies(pass->node);
+}
+
 /* A block from the middle shows whether the rest is worth reading. */
 void dense_mark(struct dense_leaf *leaf, enum dense_product product)
 {
@@ -65,7 +72,7 @@ void dense_mark(struct dense_leaf *leaf, enum dense_product product)
 
     leaf->skips = false;
     leaf->cost = operands;
-    if (sparse_best()->mark_columns(&middle) > probed * all.cols * 3 / 4)
+    if (rounds(pass) || sparse_best()->mark_columns(&middle) > probed * all.cols * 3 / 4)
         return;
     leaf->cost =
         size_min(dense_skipping_cost(operands, sparse_best()->mark_columns(&all)), operands);
@@ -93,6 +100,28 @@ static void multiply_in_place(const void *arg, struct part part)
             dense_output_range(pass, values, idx > part.first && leaf > 0 ? next_x : NULL);
         else
             dense_input_gradient_range(pass, values);
+    }
+}
+
+/* An item is PANEL_STEP values of all leaves. */
+static void multiply_rounded(const void *arg, struct part part)
+{
+    const struct job *job = arg;
+    const bool is_output = job->product == DENSE_OUTPUT;
+    const struct range values = {part.first * PANEL_STEP,
+                                 size_min(part.end * PANEL_STEP, job->values)};
+    struct rows products[ROUNDED_LEAVES];
+
+    for (size_t first = 0; first < job->count; first += ROUNDED_LEAVES) {
+        const struct dense_leaf *leaves = job->leaves + first;
+        const size_t count = size_min(job->count - first, ROUNDED_LEAVES);
+
+        for (size_t i = 0; i < count; i++)
+            products[i] =
+                (is_output ? dense_output_job : dense_input_gradient_job)(&leaves[i].pass, values);
+        rounded_rows(products, count);
+        for (size_t i = 0; is_output && i < count; i++)
+            tail_forward(&leaves[i].pass.tail, products[i].y, products[i].rows * products[i].cols);
     }
 }
 
@@ -289,6 +318,10 @@ void dense_multiply(const struct dense_leaf *leaves, size_t count, enum dense_pr
 
     for (size_t i = 0; i < count; i++)
         plain_cost += job.values * job.terms * size_max(leaves[i].pass.count, SAMPLES_MIN);
+    if (rounds(pass)) {
+        split(pass, div_ceil(job.values, PANEL_STEP), plain_cost, multiply_rounded, &job);
+        return;
+    }
     if (product == DENSE_INPUT_GRADIENT) /* the weights are read across their rows */
         plain_cost += plain_cost / 8;
     const size_t threads = split_width(pass, plain_cost);

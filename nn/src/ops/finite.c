@@ -2,6 +2,7 @@
 /* Are these numbers finite?  The gradient of a weight is much larger than what it was computed
  * from, so a bound on its entries, terms max|dy| max|x|, settles the matter nearly always. */
 #include "../kernels/kernels.h"
+#include "rounded.h"
 #include "split.h"
 #include "winograd.h"
 
@@ -63,8 +64,9 @@ bool op_gradient_is_bounded(const struct op_pass *pass)
     const double x = largest(pass, pass->x[0], shape_size(node->in) * pass->count);
 
     /* Winograd's transforms enlarge values by less than 2^16.  They can overflow on x alone,
-     * however small dy is. */
-    const double factor = winograd_applies(node) ? 0x1p16 * (dy < 1.0 ? 1.0 : dy) : dy;
+     * however small dy is, and so can rounding to bfloat16. */
+    const bool enlarges = winograd_applies(node) || rounded_applies(node);
+    const double factor = enlarges ? 0x1p16 * (dy < 1.0 ? 1.0 : dy) : dy;
 
     /* Half of the range leaves room for rounding; a NaN fails the comparison. */
     return terms * factor * (x < 1.0 ? 1.0 : x) < (double)FLT_MAX / 2.0;

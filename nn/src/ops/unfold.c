@@ -2,6 +2,7 @@
 #include "unfold.h"
 
 #include "../kernels/tiles.h"
+#include "rounded.h"
 
 enum {
     CHANNELS_MIN = 32,
@@ -22,7 +23,8 @@ bool unfold_applies(const struct node *node, size_t count)
 {
     const struct nn_layer *l = &node->layer;
 
-    return count >= SAMPLES_MIN && !correlation_skips_padding(count) &&
+    return count >= SAMPLES_MIN && !correlation_skips_padding(node, count) &&
+           !rounded_applies(node) &&
            size_min(node->in.channels, l->units) / l->groups >= CHANNELS_MIN &&
            (size_t)l->kernel[0] * l->kernel[1] <= TAPS_MAX;
 }
