@@ -100,16 +100,22 @@ static void slide_rows(const void *arg, struct part part)
                           .x_row = pass->x[0]->row,
                           .x_window = (size_t)l->stride[1] * BLOCK,
                           .share = (float)(1.0 / (double)taps),
+                          .lines = 1,
+                          .line = {l->stride[0] * pass->x[0]->row,
+                                   pass->x[1] == NULL ? 0 : pass->x[1]->row, pass->y->row},
                           .finish = &finish};
 
-    for (size_t i = part.first; i < part.end; i++, next_row(pass, &row)) {
+    for (size_t i = part.first; i < part.end; i += job.lines, next_row(pass, &row)) {
         finish = infer_finish(pass, row.block);
         if (l->kind == NN_CONV) {
+            /* All its windows have the same size. */
+            job.lines = size_min(part.end - i, pass->y->shape.height - row.start.y);
             job.kind = WINDOW_WEIGHTED;
             job.weights = pass->weights.packed + row.block * BLOCK * taps;
             job.start = pass->weights.bias + row.block * BLOCK;
         }
         slide_along(pass, l, row, whole, &job);
+        row.start.y += job.lines - 1;
     }
 }
 

@@ -281,7 +281,7 @@ static void product(const struct panel_product *job)
 
 /* ---------- windows ---------- */
 
-enum { WINDOWS_AT_ONCE = 4 }; /* each is a chain of operations that wait for each other */
+enum { WINDOWS_AT_ONCE = 8 }; /* each is a chain of operations that wait for each other */
 
 INLINE vec take_tap(const struct windows *job, vec so_far, vec value, size_t weight,
                     enum window_kind kind)
@@ -294,9 +294,9 @@ INLINE vec take_tap(const struct windows *job, vec so_far, vec value, size_t wei
     return vec_select((value > so_far) | (value != value), value, so_far);
 }
 
-/* Does vector v of `count` windows from `first` on. */
-INLINE void run_windows(const struct windows *job, size_t first, size_t count, size_t v,
-                        enum window_kind kind)
+/* Does vector v of `count` windows from `first` on, and returns `count`. */
+HOT size_t run_windows(const struct windows *job, size_t first, size_t count, size_t v,
+                       enum window_kind kind)
 {
     const float *x = job->x + first * job->x_window + v * VEC;
     vec result[WINDOWS_AT_ONCE], start = vec_all(kind == WINDOW_MAX ? -INFINITY : 0.0f);
@@ -322,17 +322,38 @@ INLINE void run_windows(const struct windows *job, size_t first, size_t count, s
         }
     }
     finish_pixels(job->finish, v, spots, result, count);
+    return count;
 }
 
-INLINE void run_row(const struct windows *job, enum window_kind kind)
+/* Does as many windows as suit the rest of the row, and returns their number.  Many networks have
+ * rows of 7, 14 or 28. */
+INLINE size_t run_next_windows(const struct windows *job, size_t first, size_t v,
+                               enum window_kind kind)
 {
-    for (size_t v = 0; v < PARTS; v++) {
-        size_t first = 0;
+    const size_t left = job->count - first;
 
-        for (; first + WINDOWS_AT_ONCE <= job->count; first += WINDOWS_AT_ONCE)
-            run_windows(job, first, WINDOWS_AT_ONCE, v, kind);
-        for (; first < job->count; first++)
-            run_windows(job, first, 1, v, kind);
+    if (kind == WINDOW_WEIGHTED && left % 7 == 0)
+        return run_windows(job, first, 7, v, kind);
+    if (kind == WINDOW_WEIGHTED && left >= WINDOWS_AT_ONCE)
+        return run_windows(job, first, WINDOWS_AT_ONCE, v, kind);
+    if (left >= 4)
+        return run_windows(job, first, 4, v, kind);
+    return run_windows(job, first, 1, v, kind);
+}
+
+INLINE void run_lines(struct windows job, enum window_kind kind)
+{
+    const struct finish finish = *job.finish;
+
+    job.finish = &finish;
+    for (size_t line = 0; line < job.lines; line++) {
+        for (size_t v = 0; v < PARTS; v++) {
+            for (size_t first = 0; first < job.count;)
+                first += run_next_windows(&job, first, v, kind);
+        }
+        job.x += job.line.x;
+        job.first.shortcut += job.line.shortcut;
+        job.first.y += job.line.y;
     }
 }
 
@@ -340,13 +361,13 @@ static void windows(const struct windows *job)
 {
     switch (job->kind) {
     case WINDOW_MAX:
-        run_row(job, WINDOW_MAX);
+        run_lines(*job, WINDOW_MAX);
         break;
     case WINDOW_MEAN:
-        run_row(job, WINDOW_MEAN);
+        run_lines(*job, WINDOW_MEAN);
         break;
     case WINDOW_WEIGHTED:
-        run_row(job, WINDOW_WEIGHTED);
+        run_lines(*job, WINDOW_WEIGHTED);
         break;
     }
 }
@@ -412,7 +433,7 @@ enum {
 
 /* Adds up to a block of channels to row i of the points.  The compiler drops the operations that
  * only other rows need. */
-HOT void add_channels(struct few_tiles job, size_t i, uintptr_t ahead)
+HOT void add_channels(struct few_tiles job, size_t i, size_t tiles, uintptr_t ahead)
 {
     const float *x = job.x + i * PATCH_SIDE * FEW_POINT, *kernel = job.kernels;
     float *sums = job.sums + i * PATCH_SIDE * FEW_POINT;
@@ -421,7 +442,7 @@ HOT void add_channels(struct few_tiles job, size_t i, uintptr_t ahead)
     UNROLL
     for (size_t j = 0; j < PATCH_SIDE; j++) {
         UNROLL
-        for (size_t t = 0; t < HELD_TILES; t++)
+        for (size_t t = 0; t < tiles; t++)
             sum[j][t] = vec_load(sums + j * FEW_POINT + t * BLOCK);
     }
     for (size_t c = 0; c < job.channels; c++, kernel += KERNEL_FLOATS) {
@@ -440,36 +461,46 @@ HOT void add_channels(struct few_tiles job, size_t i, uintptr_t ahead)
         UNROLL
         for (size_t j = 0; j < PATCH_SIDE; j++) {
             UNROLL
-            for (size_t t = 0; t < HELD_TILES; t++)
+            for (size_t t = 0; t < tiles; t++)
                 sum[j][t] = vec_fma(line[j], vec_all(x[j * FEW_POINT + t * BLOCK + c]), sum[j][t]);
         }
     }
     UNROLL
     for (size_t j = 0; j < PATCH_SIDE; j++) {
         UNROLL
-        for (size_t t = 0; t < HELD_TILES; t++)
+        for (size_t t = 0; t < tiles; t++)
             vec_store(sums + j * FEW_POINT + t * BLOCK, sum[j][t]);
     }
 }
 
-static void few_tiles(const struct few_tiles *job)
+/* `held` of the tiles are computed at once. */
+INLINE void multiply_tiles(const struct few_tiles *job, size_t tiles, size_t held)
 {
     memset(job->sums, 0, POINTS * FEW_POINT * sizeof *job->sums);
     for (size_t c = 0; c < job->channels; c += BLOCK) {
         const float *kernels = job->kernels + c * KERNEL_FLOATS;
         uintptr_t ahead = (uintptr_t)kernels + 2 * BLOCK * KERNEL_FLOATS * sizeof *kernels;
 
-        for (size_t k = 0; k < PARTS * (FEW_TILES / HELD_TILES); k++) {
-            const size_t lane = k % PARTS * VEC, tile = k / PARTS * HELD_TILES;
-            const struct few_tiles part = {size_min(job->channels - c, BLOCK),
-                                           job->x + c * POINTS * FEW_TILES + tile * BLOCK,
-                                           kernels + lane, job->sums + tile * BLOCK + lane};
+        for (size_t k = 0; k < PARTS * (tiles / held); k++) {
+            const size_t lane = k % PARTS * VEC, tile = k / PARTS * held;
+            const struct few_tiles part = {.channels = size_min(job->channels - c, BLOCK),
+                                           .x = job->x + c * POINTS * FEW_TILES + tile * BLOCK,
+                                           .kernels = kernels + lane,
+                                           .sums = job->sums + tile * BLOCK + lane};
 
             UNROLL
             for (size_t i = 0; i < PATCH_SIDE; i++, ahead += 2 * BLOCK * KERNEL_PACE)
-                add_channels(part, i, ahead);
+                add_channels(part, i, held, ahead);
         }
     }
+}
+
+static void few_tiles(const struct few_tiles *job)
+{
+    if (job->has_one_tile)
+        multiply_tiles(job, 1, 1);
+    else
+        multiply_tiles(job, FEW_TILES, HELD_TILES);
 }
 
 INLINE void finish_column(const struct blocked_tile *job, size_t v, size_t j, vec column[TILE_SIDE])

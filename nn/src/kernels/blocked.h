@@ -55,6 +55,8 @@ struct windows {
     float share;                  /* of each tap in a mean */
     const float *weights, *start; /* (rows, cols, BLOCK) and (BLOCK), of a weighted sum */
     struct spot first;            /* its x is not looked at */
+    size_t lines;                 /* rows of such windows */
+    struct spot line;             /* from one of these to the next */
     const struct finish *finish;
 };
 
@@ -78,6 +80,7 @@ enum { FEW_TILES = 4 };
 /* The products of all points, for one block of units.  The kernels are transformed in registers. */
 struct few_tiles {
     size_t channels;
+    bool has_one_tile;
     const float *x;       /* (blocks, POINTS, FEW_TILES, BLOCK) */
     const float *kernels; /* (channels, 3, 3, BLOCK) */
     float *sums;          /* (POINTS, FEW_TILES, BLOCK) */
