@@ -39,6 +39,11 @@ static const struct example {
 #define GATED(channels)                                                                            \
     "{'conv':" #channels ",'kernel':1,'name':'a'},'tanh','batch_norm',{'add':'a'},'relu',"         \
     "{'conv':64,'kernel':[1,2],'pad':[0,1]}"
+#define DEPTHWISE                                                                                  \
+    "{'conv':21,'kernel':1,'name':'a'},'tanh','batch_norm',{'add':'a'},{'relu':true,'name':'b'},"  \
+    "{'conv':21,'kernel':3,'pad':1,'groups':21},'batch_norm',{'add':'b'},'relu',"                  \
+    "{'conv':21,'kernel':5,'pad':2,'groups':21},'relu',{'conv':42,'kernel':3,'groups':7},"         \
+    "{'max_pool':2},{'conv':42,'kernel':3,'stride':2,'pad':1,'groups':42}"
 #define WIDE  "{'conv':33,'kernel':1},{'conv':100,'kernel':3,'pad':1}"
 #define DENSE "{'dense':290},'relu',{'dense':270},'relu'"
     {"[2,9,8]", RESIDUAL, 1, 0x7702783213e72326},
@@ -60,6 +65,8 @@ static const struct example {
     {"[1,2,2]", GATED(266), 8, 0xcd13def02dd8a782},
     {"[64,5,4]", "{'conv':66,'kernel':[2,3],'stride':[1,2],'pad':1,'groups':2},{'max_pool':2}", 12,
      0x486c02906549a9d5},
+    {"[1,14,13]", DEPTHWISE, 9, 0xac165c1319013542},
+    {"[1,9,8]", DEPTHWISE, 32, 0xe6978e2b87355037},
     {"[300]", DENSE, 1, 0x2357c0cf7090208c},
     {"[300]", DENSE, 21, 0xcfc40cc94a285c20},
     {"[300]", DENSE, 80, 0xf3a38dd70799bf14},
@@ -78,8 +85,9 @@ static const struct example fast_examples[] = {
 };
 
 static const struct example bf16_examples[] = {
-    {"[2,9,8]", RESIDUAL, 7, 0x27adbfdad223ee0a},   {"[1,6,7]", STRIDED, 3, 0x8c5c5a2b188a004d},    {"[1,6,7]", STRIDED, 32, 0xe5770a1b9fb7e714},
-    {"[2,5,6]", SHORTCUTS, 11, 0x4da15bad4c7500c5}, {"[1,2,2]", GATED(266), 8, 0x003db09666aac91d}, {"[301]", DENSE, 1, 0x43b73436c5063956},
+    {"[2,9,8]", RESIDUAL, 7, 0x27adbfdad223ee0a},   {"[1,6,7]", STRIDED, 3, 0x8c5c5a2b188a004d},
+    {"[1,6,7]", STRIDED, 32, 0xe5770a1b9fb7e714},   {"[2,5,6]", SHORTCUTS, 11, 0x4da15bad4c7500c5},
+    {"[1,2,2]", GATED(266), 8, 0x003db09666aac91d}, {"[301]", DENSE, 1, 0x43b73436c5063956},
     {"[301]", DENSE, 21, 0xf8a8419cceda3a48},
 };
 

@@ -18,6 +18,9 @@ enum { ROWS = 4, COLS = 3 };
 enum { ROWS = 3, COLS = 1 };
 #endif
 
+/* A single row needs a wider tile to hide the latency of a multiply-add. */
+enum { COLS_MAX = 9 };
+
 enum { BLOCK_ROWS = 64, BLOCK_COLS = 48, CHUNK_FLOATS = 1024 };
 
 struct tile {
@@ -36,13 +39,13 @@ struct shape {
 };
 
 struct operands {
-    const float *a[ROWS], *x[COLS];
+    const float *a[ROWS], *x[COLS_MAX];
 };
 
-INLINE void add_products(const struct operands *from, size_t j, size_t count, vec sum[ROWS][COLS],
-                         struct shape shape)
+INLINE void add_products(const struct operands *from, size_t j, size_t count,
+                         vec sum[ROWS][COLS_MAX], struct shape shape)
 {
-    vec x[COLS];
+    vec x[COLS_MAX];
 
     UNROLL
     for (size_t k = 0; k < shape.cols; k++)
@@ -70,7 +73,7 @@ INLINE void run_tile(const struct tile *tile, size_t part, size_t rows, size_t c
 {
     const struct dots *job = tile->job;
     const size_t whole = tile->len / LANES * LANES;
-    vec sum[ROWS][COLS];
+    vec sum[ROWS][COLS_MAX];
 
     EACH_SUM sum[i][k] = tile->sums[i * tile->sums_row + k * PARTS + part];
     for (size_t run = 0; run < tile->runs; run++) {
@@ -93,7 +96,7 @@ typedef void tile_fn(const struct tile *tile, size_t part);
 #define TILE(rows, cols)                                                                           \
     static void dots_##rows##x##cols(const struct tile *tile, size_t part)                         \
     {                                                                                              \
-        if ((rows) <= ROWS && (cols) <= COLS)                                                      \
+        if ((rows) == 1 || ((rows) <= ROWS && (cols) <= COLS))                                     \
             run_tile(tile, part, rows, cols);                                                      \
     }
 #define TILES_OF(rows)                                                                             \
@@ -103,10 +106,17 @@ typedef void tile_fn(const struct tile *tile, size_t part);
     static tile_fn *const rows_##rows[] = {                                                        \
         [1] = dots_##rows##x1, [3] = dots_##rows##x3, [4] = dots_##rows##x4}
 
-TILES_OF(1);
 TILES_OF(3);
 TILES_OF(4);
 TILES_OF(6);
+
+TILE(1, 1)
+TILE(1, 3)
+TILE(1, 4)
+TILE(1, 8)
+TILE(1, 9)
+static tile_fn *const rows_1[] = {
+    [1] = dots_1x1, [3] = dots_1x3, [4] = dots_1x4, [8] = dots_1x8, [9] = dots_1x9};
 
 static tile_fn *const *const by_shape[] = {[1] = rows_1, [3] = rows_3, [4] = rows_4, [6] = rows_6};
 
@@ -120,6 +130,14 @@ INLINE size_t next_side(size_t left, size_t most)
     return most >= 3 && left >= 3 ? 3 : 1;
 }
 
+/* The taps of a square kernel of odd size are one more than a multiple of eight. */
+INLINE size_t next_cols(size_t left, size_t rows)
+{
+    if (rows == 1 && left >= 8)
+        return left == COLS_MAX ? COLS_MAX : 8;
+    return next_side(left, COLS);
+}
+
 static void run_chunk(const struct tile *chunk)
 {
     const struct dots *job = chunk->job;
@@ -128,7 +146,7 @@ static void run_chunk(const struct tile *chunk)
     for (size_t i = 0, rows; i < job->rows; i += rows, tile.a += rows * job->a_row) {
         rows = next_side(job->rows - i, ROWS);
         for (size_t k = 0, cols; k < job->cols; k += cols) {
-            cols = next_side(job->cols - k, COLS);
+            cols = next_cols(job->cols - k, rows);
             tile.at = job->at + k;
             tile.sums = chunk->sums + i * tile.sums_row + k * PARTS;
             for (size_t part = 0; part < PARTS; part++)

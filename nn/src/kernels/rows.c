@@ -29,6 +29,7 @@ enum {
     PANEL = WIDE * VEC,
     BASE_ROWS = 6, /* addressed from one pointer; x86 lacks the registers for twelve offsets */
     PREFETCHES = VEC == 16 ? 3 : 1, /* lines of a that STEPS terms use up */
+    SINGLE_WIDE = 8,
 
     DIRECT_COLS = 32,
     DIRECT_TERMS = 144,
@@ -515,10 +516,79 @@ static bool should_pack(const struct rows *job)
     return job->rows > 96 || job->cols % DIRECT_COLS != 0;
 }
 
+/* ---------- a single row ---------- */
+
+/* Where some vectors of the row begin. */
+struct vectors {
+    const float *x[SINGLE_WIDE];
+    float *y[SINGLE_WIDE];
+};
+
+#define EACH_VECTOR                                                                                \
+    UNROLL                                                                                         \
+    for (size_t v = 0; v < SINGLE_WIDE; v++)
+
+INLINE void run_vectors(const struct rows *job, const struct vectors *vectors)
+{
+    vec sum[SINGLE_WIDE];
+
+    EACH_VECTOR sum[v] = vec_all(job->start == NULL ? 0.0f : *job->start);
+    for (size_t t = 0; t < job->terms; t++) {
+        const vec factor = vec_all(job->a[job->a_at == NULL ? t * job->a_term : job->a_at[t]]);
+
+        EACH_VECTOR sum[v] = fma_in_place(factor, vec_load(vectors->x[v] + job->at[t]), sum[v]);
+    }
+    EACH_VECTOR vec_store(vectors->y[v], sum[v]);
+}
+
+/* A depthwise convolution has no other rows to hide the latency of a multiply-add, so a tile takes
+ * more vectors, across the runs.  The last vector of a run overlaps the one before it, and the last
+ * tile repeats a vector.  Both compute some results twice. */
+static void multiply_single(const struct rows *shared)
+{
+    const struct rows job = *shared;
+    const size_t last = job.cols - VEC;
+    const float *x = job.x;
+    float *y = job.y;
+
+    for (size_t runs = size_max(job.runs, 1), col = 0; runs > 0;) {
+        struct vectors vectors;
+
+        EACH_VECTOR
+        {
+            vectors.x[v] = x + size_min(col, last);
+            vectors.y[v] = y + size_min(col, last);
+            if (col < last) {
+                col += VEC;
+            } else if (runs > 1) {
+                runs--;
+                col = 0;
+                x += job.x_run;
+                y += job.y_run;
+            } else {
+                runs = 0;
+            }
+        }
+        run_vectors(&job, &vectors);
+    }
+}
+
+static bool is_single(const struct rows *job)
+{
+    return job->rows == 1 && job->at != NULL && job->cols >= VEC && !job->resumes &&
+           job->merges == 0;
+}
+
+/* ---------- any ---------- */
+
 void FOR_ISA(rows)(const struct rows *job)
 {
     const size_t runs = size_max(job->runs, 1);
 
+    if (is_single(job)) {
+        multiply_single(job);
+        return;
+    }
     if (should_pack(job)) {
         multiply_packed(job, runs * job->cols);
         return;

@@ -8,9 +8,13 @@
 
 #include "../kernels/tiles.h"
 #include "correlate.h"
+#include "signs.h"
 #include "winograd.h"
 
 #include <string.h>
+
+/* Of the input and the output of groups that are computed together. */
+enum { CACHED_FLOATS = 32 * 1024 };
 
 static size_t pool_floats(const struct tail *tail, size_t count)
 {
@@ -213,11 +217,65 @@ static void winograd_forward(const struct op_pass *pass)
         split_tail(pass, apply_tail);
 }
 
+/* How many groups go through a pass together.  A padded copy of few channels stays in the cache,
+ * but threads need all of them to share. */
+static uint32_t groups_at_once(const struct op_pass *pass)
+{
+    const struct node *node = pass->node;
+    const size_t floats = (shape_size(node->in) + shape_size(node->out)) * pass->count;
+
+    if (split_width(pass, floats * COST_OF_VALUE) > 1)
+        return node->layer.groups;
+    return (uint32_t)div_ceil(node->layer.groups, div_ceil(floats, CACHED_FLOATS));
+}
+
+/* Some groups from `first` on as a convolution of their own, whose node is written to `node`. */
+static struct op_pass part_of(const struct op_pass *pass, uint32_t first, uint32_t most,
+                              struct node *node)
+{
+    const struct node *whole = pass->node;
+    const uint32_t groups = whole->layer.groups;
+    const size_t in = shape_size(whole->in) / groups * first * pass->count;
+    const size_t out = shape_size(pooled_shape(pass)) / groups * first * pass->count;
+    const size_t channel = (size_t)whole->in.channels / groups * first;
+    const size_t unit = (size_t)whole->layer.units / groups * first;
+    struct op_pass part = *pass;
+
+    *node = *whole;
+    node->fast_math = false; /* a lone group might look as if Winograd's algorithm applied */
+    node->layer.groups = (uint32_t)size_min(groups - first, most);
+    node->in.channels = whole->in.channels / groups * node->layer.groups;
+    node->out.channels = node->layer.units = whole->layer.units / groups * node->layer.groups;
+    node->at.weight += unit * node_fan_in(whole);
+    node->at.bias += unit;
+    part.node = node;
+    part.x[0] += in;
+    part.y = pass->y == NULL ? NULL : pass->y + out;
+    part.keep = pass->tail.pool == NULL ? NULL : pass->keep + out;
+    part.dx[0] = pass->dx[0] == NULL ? NULL : pass->dx[0] + in;
+    part.dx_total = pass->dx_total == NULL ? NULL : pass->dx_total + in;
+    if (pass->x_signs != NULL)
+        part.x_signs += channel * signs_channel_len(whole->in, pass->count);
+    return part;
+}
+
+static void direct_forward(const struct op_pass *pass)
+{
+    const uint32_t most = groups_at_once(pass);
+    struct node node;
+
+    for (uint32_t first = 0; first < pass->node->layer.groups; first += most) {
+        const struct op_pass part = part_of(pass, first, most, &node);
+
+        conv_output(&part);
+    }
+}
+
 static void forward(const struct op_pass *pass)
 {
     const struct op_pass conv = conv_pass(pass);
 
-    (winograd_applies(pass->node) ? winograd_forward : conv_output)(&conv);
+    (winograd_applies(pass->node) ? winograd_forward : direct_forward)(&conv);
     if (pass->tail.norm != NULL) {
         const struct op_pass norm = norm_pass(pass, &conv);
 
@@ -253,6 +311,31 @@ static void undo_tail(const void *arg, struct part part)
     }
 }
 
+static void find_gradients(const struct op_pass *pass, const float *dy)
+{
+    const struct node *node = pass->node;
+
+    if (!node->frozen && !node->layer.no_bias)
+        conv_bias_gradient(pass, dy);
+    if (!node->frozen)
+        (winograd_applies(node) ? winograd_weight_gradient : conv_weight_gradient)(pass, dy);
+    if (pass->dx[0] != NULL)
+        (winograd_applies(node) ? winograd_input_gradient : conv_input_gradient)(pass, dy);
+}
+
+static void direct_gradients(const struct op_pass *pass, const float *dy)
+{
+    const uint32_t groups = pass->node->layer.groups, most = groups_at_once(pass);
+    const size_t group_floats = shape_size(pass->node->out) / groups * pass->count;
+    struct node node;
+
+    for (uint32_t first = 0; first < groups; first += most) {
+        const struct op_pass part = part_of(pass, first, most, &node);
+
+        find_gradients(&part, dy + first * group_floats);
+    }
+}
+
 static bool backward(const struct op_pass *pass)
 {
     const struct node *node = pass->node;
@@ -267,15 +350,8 @@ static bool backward(const struct op_pass *pass)
     }
     split_tail(&conv, undo_tail);
     conv.scratch += unpooled_floats(node, &pass->tail, pass->count);
-    if (!node->frozen) {
-        if (!node->layer.no_bias)
-            conv_bias_gradient(&conv, dy);
-        (winograd_applies(node) ? winograd_weight_gradient : conv_weight_gradient)(&conv, dy);
-        finite &= op_gradient_is_finite(&conv);
-    }
-    if (pass->dx[0] != NULL)
-        (winograd_applies(node) ? winograd_input_gradient : conv_input_gradient)(&conv, dy);
-    return finite;
+    (winograd_applies(node) ? find_gradients : direct_gradients)(&conv, dy);
+    return finite && (node->frozen || op_gradient_is_finite(&conv));
 }
 
 const struct op op_conv = {.reads = OP_READS_X,
