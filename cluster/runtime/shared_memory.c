@@ -2,6 +2,7 @@
 #define _GNU_SOURCE
 #include <cluster/runtime/shared_memory.h>
 
+#include <assert.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
@@ -85,6 +86,7 @@ static bool send_descriptors(const struct attachment *attachment, int socket, co
     parcel_init(&parcel, count);
     struct cmsghdr *rights = CMSG_FIRSTHDR(&parcel.message);
 
+    assert(rights);
     memcpy(parcel.secret, attachment->secret, sizeof parcel.secret);
     rights->cmsg_level = SOL_SOCKET;
     rights->cmsg_type = SCM_RIGHTS;
