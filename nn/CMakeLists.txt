@@ -165,6 +165,7 @@ add_library(nn STATIC
   src/ops/pointwise.c
   src/ops/pool.c
   src/blas/product.c
+  src/blas/weighted_sum.c
   src/io/safetensors.c
   src/ops/softmax.c
   src/graph/blocks.c
@@ -226,6 +227,7 @@ endif()
 if(CMAKE_C_COMPILER_ID STREQUAL "GNU") # on AArch64 early scheduling spills a tile's sums
   list(APPEND NN_LOOPS -fno-schedule-insns)
 endif()
+set_source_files_properties(src/blas/weighted_sum.c PROPERTIES COMPILE_OPTIONS "${NN_LOOPS}")
 function(nn_loops file isa)
   set(table ${file}_${isa})
   add_library(nn_${table} OBJECT src/kernels/${file}.c)
@@ -253,6 +255,24 @@ foreach(file kernels steps tiles rows dots transforms blocked sparse losses mask
     endif()
   endif()
 endforeach()
+
+# The thin products, for each type.  Other CPUs leave those shapes to OpenBLAS.
+function(nn_thin bits isa)
+  set(name thin_f${bits}_${isa})
+  add_library(nn_${name} OBJECT src/blas/thin.c)
+  target_include_directories(nn_${name} PRIVATE include)
+  target_compile_definitions(nn_${name} PRIVATE THIN=${name} THIN_F64=$<EQUAL:${bits},64>)
+  target_link_libraries(nn_${name} PRIVATE ${NN_LOOPS_OPTIONS})
+  target_compile_options(nn_${name} PRIVATE ${NN_LOOPS} -ffp-contract=off ${ARGN})
+  target_sources(nn PRIVATE $<TARGET_OBJECTS:nn_${name}>)
+endfunction()
+
+if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|amd64|AMD64")
+  foreach(bits 32 64)
+    nn_thin(${bits} avx2 -mavx2 -mfma)
+    nn_thin(${bits} avx512 -mfma -mavx512f -mavx512dq -mavx512vl)
+  endforeach()
+endif()
 
 # For others: find_package(nn), pkg-config nn.  `cmake --install build --component nn` is this alone.
 include(CMakePackageConfigHelpers)

@@ -178,7 +178,7 @@ DOORS = {
     "arm_neon.h":  ("blocks/screen_lanes.h", "nn/src/kernels/lanes.h", "cluster/collective/equalize.c",
                     "rdt/core/repair/gf256.c"),
     "emmintrin.h": ("nn/src/kernels/lanes.h", "rdt/core/util/copy.c"),
-    "immintrin.h": ("nn/src/kernels/lanes.h", "blocks/elements.c", "cluster/collective/equalize.c",
+    "immintrin.h": ("nn/src/blas/thin_lanes.h", "nn/src/kernels/lanes.h", "blocks/elements.c", "cluster/collective/equalize.c",
                     "blocks/search/exact_score.c", "blocks/screen_lanes.h", "tests/matmul/emulated_vnni.h",
                     "rdt/core/repair/gf256.c"),
     "zlib.h":      ("nn/src/io/file.c", "tests/"),

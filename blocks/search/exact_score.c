@@ -330,14 +330,24 @@ void exact_score_pairs(const struct block *block, const struct scored_pair *pair
         done += score_next(block, pairs + done, count - done);
 }
 
+static inline void finish_all(enum search_metric metric, double a_square, const double *squares,
+                              double *restrict sums, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        sums[i] = score_of_sum(metric, sums[i], a_square, squares[i]);
+}
+
+/* It passes the metric as a constant.  A vectorized loop would otherwise compute all three. */
 WIDELY_VECTORISED void exact_score_finish(const struct block *block, struct scored_row a,
                                           const double *squares, double *restrict sums,
                                           size_t count)
 {
-    const enum search_metric metric = block->search.metric;
-
-    for (size_t i = 0; i < count; i++)
-        sums[i] = score_of_sum(metric, sums[i], a.square, squares[i]);
+    if (block->search.metric == SEARCH_COSINE)
+        finish_all(SEARCH_COSINE, a.square, squares, sums, count);
+    else if (block->search.metric == SEARCH_EUCLIDEAN)
+        finish_all(SEARCH_EUCLIDEAN, a.square, squares, sums, count);
+    else
+        finish_all(SEARCH_DOT, a.square, squares, sums, count);
 }
 
 double exact_score_max(const struct block *block, struct scored_row row)

@@ -3,6 +3,7 @@
 
 #include <blocks/search/candidates.h>
 #include <blocks/search/cluster_search.h>
+#include <blocks/search/few_rows.h>
 #include <blocks/search/search_method.h>
 #include <blocks/search/zero_ties.h>
 
@@ -485,9 +486,23 @@ static void search_loose_rows(struct search *search, struct scratch_layout *layo
         find_within(search);
 }
 
+static bool search_few_rows(struct scratch *scratch, const struct block *block,
+                            const void *const operands[2], struct search_task *task)
+{
+    void *memory = scratch_reserve(scratch, few_rows_scratch_len(block));
+
+    if (!memory || !resize_list(task, matches_top_len(block) / sizeof(struct match)))
+        return false;
+    *task->list = (struct match_list){.status = MATCHES_COMPLETE};
+    few_rows_search(memory, block, operands, task);
+    return true;
+}
+
 bool search_tile(struct scratch *scratch, const struct block *block, const void *const operands[2],
                  struct search_task *task)
 {
+    if (few_rows_suit(block))
+        return search_few_rows(scratch, block, operands, task);
     struct scratch_layout layout = {.memory = scratch_reserve(scratch, scratch_len(block))};
     struct search search = {.block = block, .task = task};
 

@@ -150,12 +150,14 @@ const char *tile_io_read_for_node(struct tile_io *io, enum block_side side,
     return read_panel(io, &(struct matrix_io){.context = NULL}, &mapped, side, panel, out);
 }
 
-/* BLAS may choose its code by the strides, so an exact product needs those that a node has. */
+/* gemv may choose its code by the strides, so an exact product needs those that a node has. */
 static bool needs_buffer(const struct matrix_io *matrix, const struct tile *tile,
                          enum block_side side)
 {
     const bool has_gaps = tile->panels[side].stride != tile->panels[side].row_len;
-    const bool strides_matter = tile->block.exact && tile_op_of(&tile->block)->depends_on_kernel;
+    const struct block *block = &tile->block;
+    const bool strides_matter = block->exact && tile_op_of(block)->depends_on_kernel &&
+                                nn_multiply_depends_on_strides(block->m, block->n);
 
     return matrix->context || (strides_matter && has_gaps);
 }

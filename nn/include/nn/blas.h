@@ -14,6 +14,11 @@ extern "C" {
  * other thread may be computing.  After NN_EINVAL, the kernel is as before. */
 int nn_blas_switch(const char *kernel, struct nn_error *error);
 
+/* Like nn_blas_open with this machine's own kernel, for a library in a process that is not its own.
+ * It loads a copy of OpenBLAS that no other code can find, so neither changes the other's kernel or
+ * threads.  The environment is changed during the call, and is as before afterwards. */
+int nn_blas_open_private(struct nn_error *error);
+
 /* The names of common kernels of all processors, and then NULL. */
 const char *nn_blas_known_kernel(size_t idx);
 
@@ -54,9 +59,11 @@ struct nn_products {
     bool is_symmetric;
 };
 
-/* Like nn_gemm, but with the BLAS call that is fastest for the shape, so the last bits may differ.
- */
+/* Like nn_gemm, but with the kernel that is fastest for the shape, so the last bits may differ. */
 void nn_multiply(const struct nn_products *products);
+
+/* Whether the bits of a C of this size may also vary with lda, ldb and ldc, as those of gemv do. */
+bool nn_multiply_depends_on_strides(size_t m, size_t n);
 
 /* Like nn_product_fingerprint, for the further calls that nn_multiply uses. */
 int nn_multiply_fingerprint(uint64_t *out);

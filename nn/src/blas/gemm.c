@@ -38,7 +38,8 @@ enum {
     COPIES_MAX = 6
 };
 
-#define CORETYPE "OPENBLAS_CORETYPE"
+#define CORETYPE    "OPENBLAS_CORETYPE"
+#define NUM_THREADS "OPENBLAS_NUM_THREADS"
 
 /* The CBLAS standard fixes these values, and load() requires 32-bit sizes.  cblas.h is not
  * used because its place and its type names differ between distributions. */
@@ -73,7 +74,8 @@ struct library {
     ssyrk_fn *ssyrk;
     dsyrk_fn *dsyrk;
     char kernel[KERNEL_NAME_MAX];
-    int fd;           /* of a further copy */
+    enum cpu_class kernel_class;
+    int fd;           /* of a copy; -1: it is the library itself */
     uint32_t callers; /* that it takes at one time */
     uint32_t buffers; /* that were mapped in advance */
 };
@@ -84,6 +86,7 @@ static struct library *const blas = copies;
 static size_t copies_count;
 static char own_kernel[KERNEL_NAME_MAX]; /* empty until it has been loaded */
 static char note[NOTE_MAX];
+static bool is_private; /* even the first is a copy */
 
 static _Atomic uint32_t callers_inside[COPIES_MAX]; /* counted only if there are several */
 
@@ -174,8 +177,15 @@ static uint32_t map_buffers(struct library *lib, uint32_t wanted)
     return count;
 }
 
-/* If the library is in use already, this loads a further copy. */
-static int load(struct library *out, struct nn_error *error)
+static void close_library(const struct library *lib)
+{
+    dlclose(lib->handle);
+    if (lib->fd >= 0)
+        close(lib->fd);
+}
+
+/* Sets the handle and the descriptor.  If the library is in use already, this loads a copy. */
+static int open_library(struct library *lib, struct nn_error *error)
 {
     /* The wheel's copy, which only its programs find; then Debian's and Fedora's names for the
      * build with threads of its own.  The OpenMP one would start a team in every caller, and the
@@ -183,7 +193,36 @@ static int load(struct library *out, struct nn_error *error)
     static const char *const names[] = {
         "libopenblas-gradwire.so.0", "/usr/lib/x86_64-linux-gnu/openblas-pthread/libopenblas.so.0",
         "libopenblasp.so.0", "libopenblas.so.0"};
-    struct library lib = {.handle = NULL};
+    static const char symbol[] = "openblas_get_corename";
+    void *original = copies_count > 0 ? blas->handle : NULL;
+
+    for (size_t i = 0; i < sizeof names / sizeof names[0] && original == NULL; i++)
+        original = is_private ? library_open_apart(names[i], symbol)
+                              : dlopen(names[i], RTLD_NOW | RTLD_LOCAL);
+    if (original == NULL) {
+        nn_fail(error, NN_EMISSING, NULL,
+                "cannot load OpenBLAS: %s (install libopenblas0-pthread or openblas-threads)",
+                dlerror());
+        return NN_EMISSING;
+    }
+    if (copies_count == 0 && !is_private) {
+        lib->handle = original;
+        return 0;
+    }
+    lib->handle = library_copy_open(original, symbol, &lib->fd);
+    if (copies_count == 0)
+        dlclose(original);
+    if (lib->handle == NULL) {
+        nn_fail(error, NN_EMISSING, NULL,
+                "cannot load a copy of OpenBLAS, which needs /proc and an executable memfd");
+        return NN_EMISSING;
+    }
+    return 0;
+}
+
+static int load(struct library *out, struct nn_error *error)
+{
+    struct library lib = {.handle = NULL, .fd = -1};
     get_corename_fn *get_corename;
     set_num_threads_fn *set_num_threads;
 
@@ -194,19 +233,9 @@ static int load(struct library *out, struct nn_error *error)
     }
     if (!can_map_buffer()) /* Some versions take one as they are loaded. */
         return fail_for_buffer(error);
-    if (copies_count > 0) {
-        lib.handle = library_copy_open(blas->handle, "openblas_get_corename", &lib.fd);
-        if (lib.handle == NULL)
-            return NN_EMISSING;
-    }
-    for (size_t i = 0; i < sizeof names / sizeof names[0] && lib.handle == NULL; i++)
-        lib.handle = dlopen(names[i], RTLD_NOW | RTLD_LOCAL);
-    if (lib.handle == NULL) {
-        nn_fail(error, NN_EMISSING, NULL,
-                "cannot load OpenBLAS: %s (install libopenblas0-pthread or openblas-threads)",
-                dlerror());
-        return NN_EMISSING;
-    }
+    const int err = open_library(&lib, error);
+    if (err < 0)
+        return err;
     if (!gemm_resolve(lib.handle, "cblas_sgemm", &lib.sgemm, sizeof lib.sgemm) ||
         !gemm_resolve(lib.handle, "cblas_dgemm", &lib.dgemm, sizeof lib.dgemm) ||
         !gemm_resolve(lib.handle, "cblas_sgemv", &lib.sgemv, sizeof lib.sgemv) ||
@@ -218,36 +247,64 @@ static int load(struct library *out, struct nn_error *error)
                       sizeof set_num_threads)) {
         nn_fail(error, NN_EFORMAT, NULL, "libopenblas.so.0 lacks a required function: %s",
                 dlerror());
-        dlclose(lib.handle);
+        close_library(&lib);
         return NN_EFORMAT;
     }
     if (has_64_bit_sizes(lib.handle)) {
         nn_fail(error, NN_EFORMAT, NULL,
                 "OpenBLAS was built with 64-bit integers (use a build without INTERFACE64)");
-        dlclose(lib.handle);
+        close_library(&lib);
         return NN_EFORMAT;
     }
     set_num_threads(1);
     snprintf(lib.kernel, sizeof lib.kernel, "%s", get_corename());
+    lib.kernel_class = cpu_kernel_class(lib.kernel);
     *out = lib;
     return 0;
 }
 
-/* Loads it with the kernel named; the variable is left as the user's environment had it. */
+/* A variable that is set for as long as OpenBLAS loads. */
+struct override {
+    const char *name;
+    bool was_set;
+    char before[NOTE_MAX];
+};
+
+static bool override_begin(struct override *override, const char *name, const char *value)
+{
+    const char *before = getenv(name);
+
+    *override = (struct override){.name = name, .was_set = before != NULL};
+    if (before != NULL)
+        snprintf(override->before, sizeof override->before, "%s", before);
+    return setenv(name, value, 1) == 0;
+}
+
+static void override_end(const struct override *override)
+{
+    if (override->was_set)
+        setenv(override->name, override->before, 1);
+    else
+        unsetenv(override->name);
+}
+
+/* Loads it with the kernel named, or for NULL with its own choice.  A second BLAS thread would
+ * change bits, and with NUM_THREADS set it does not even start any. */
 static int load_kernel(struct library *out, const char *kernel, struct nn_error *error)
 {
-    const char *before = getenv(CORETYPE);
-    char saved[NOTE_MAX] = "";
+    struct override threads, coretype;
+    int err = NN_ENOMEM;
+    bool is_set = override_begin(&threads, NUM_THREADS, "1");
 
-    if (before != NULL)
-        snprintf(saved, sizeof saved, "%s", before);
-    if (setenv(CORETYPE, kernel, 1) != 0)
-        return nn_fail(error, NN_ENOMEM, NULL, "not enough memory to set " CORETYPE);
-    int err = load(out, error);
-    if (before != NULL)
-        setenv(CORETYPE, saved, 1);
+    if (kernel != NULL)
+        is_set = override_begin(&coretype, CORETYPE, kernel) && is_set;
+    if (is_set)
+        err = load(out, error);
     else
-        unsetenv(CORETYPE);
+        nn_fail(error, err, NULL, "not enough memory to set the variables of OpenBLAS");
+    if (kernel != NULL)
+        override_end(&coretype);
+    override_end(&threads);
     return err;
 }
 
@@ -278,7 +335,7 @@ bool gemm_is_faulty(const struct cpu *cpu, const char *config, const char *kerne
 static int adopt(const struct cpu *cpu, struct library *lib, struct nn_error *error)
 {
     if (gemm_is_faulty(cpu, config_of(lib->handle), lib->kernel)) {
-        dlclose(lib->handle);
+        close_library(lib);
         return nn_fail(error, NN_EINVAL, NULL,
                        "kernel %s of OpenBLAS 0.3.34 can crash on AMD CPUs with AVX-512; use "
                        "kernel SkylakeX, or a different version such as 0.3.33",
@@ -286,7 +343,7 @@ static int adopt(const struct cpu *cpu, struct library *lib, struct nn_error *er
     }
     lib->callers = map_buffers(lib, 1);
     if (lib->callers == 0) {
-        dlclose(lib->handle);
+        close_library(lib);
         return fail_for_buffer(error);
     }
     *blas = *lib;
@@ -298,7 +355,7 @@ static int open_best(const struct cpu *cpu, struct nn_error *error)
 {
     struct library lib = {.handle = NULL};
     char own[KERNEL_NAME_MAX];
-    int err = load(&lib, error);
+    int err = load_kernel(&lib, NULL, error);
 
     if (err < 0)
         return err;
@@ -308,7 +365,7 @@ static int open_best(const struct cpu *cpu, struct nn_error *error)
         return adopt(cpu, &lib, error);
     }
     memcpy(own, lib.kernel, sizeof own);
-    dlclose(lib.handle);
+    close_library(&lib);
     err = load_kernel(&lib, better, error);
     if (err < 0)
         return err;
@@ -343,7 +400,7 @@ static int open_named(const struct cpu *cpu, const char *kernel, const char *ask
         nn_fail(error, NN_EINVAL, NULL,
                 "OpenBLAS has no kernel %.*s (requested by %s); it would use %s", KERNEL_NAME_MAX,
                 kernel, asked_by, lib.kernel);
-        dlclose(lib.handle);
+        close_library(&lib);
         return NN_EINVAL;
     }
     const char *better = gemm_better(cpu, lib.kernel);
@@ -366,9 +423,6 @@ int gemm_open(const struct cpu *cpu, const char *kernel, struct nn_error *error)
                        "OpenBLAS is already using kernel %s; cannot switch to %s", blas->kernel,
                        kernel);
     }
-    /* A second BLAS thread changes bits; and with this set it does not even start any. */
-    if (setenv("OPENBLAS_NUM_THREADS", "1", 1) != 0)
-        return nn_fail(error, NN_ENOMEM, NULL, "not enough memory to set OPENBLAS_NUM_THREADS");
     if (kernel != NULL)
         return open_named(cpu, kernel, "the run", error);
     const int err = user[0] ? open_named(cpu, user, CORETYPE, error) : open_best(cpu, error);
@@ -384,14 +438,18 @@ int nn_blas_open(const char *kernel, struct nn_error *error)
     return gemm_open(&cpu, kernel, error);
 }
 
+int nn_blas_open_private(struct nn_error *error)
+{
+    is_private = true;
+    return nn_blas_open(NULL, error);
+}
+
 static void unload(void)
 {
     while (copies_count > 0) {
         struct library *lib = &copies[--copies_count];
 
-        dlclose(lib->handle);
-        if (lib != blas)
-            close(lib->fd);
+        close_library(lib);
         *lib = (struct library){.handle = NULL};
     }
 }
@@ -436,8 +494,7 @@ static bool add_copy(void)
         return false;
     assert(lib.handle != NULL);
     if (strcmp(config_of(lib.handle), config_of(blas->handle)) != 0) {
-        dlclose(lib.handle);
-        close(lib.fd);
+        close_library(&lib);
         return false;
     }
     copies[copies_count++] = lib;
@@ -473,6 +530,11 @@ const char *nn_blas_kernel(void)
     assert(blas->handle != NULL);
 
     return blas->kernel;
+}
+
+enum cpu_class gemm_kernel_class(void)
+{
+    return blas->kernel_class;
 }
 
 const char *nn_blas_note(void)

@@ -30,6 +30,12 @@ void gemm_call(const struct nn_gemm *gemm, float beta);
 void gemm_call_syrk(const struct nn_gemm *gemm, float beta);
 void gemm_call_gemv(const struct gemv *gemv);
 
+/* nn_multiply without the thin kernels. */
+void multiply_by_blas(const struct nn_products *products);
+
+/* What the loaded kernel needs of the processor.  It is cheap. */
+enum cpu_class gemm_kernel_class(void);
+
 /* Looks a function up in a library from dlopen, and stores it in a pointer of `size` bytes. */
 bool gemm_resolve(void *handle, const char *name, void *function, size_t size);
 

@@ -31,20 +31,30 @@ static bool copy_file(const char *path, int to)
     return len == 0;
 }
 
+/* If an original is linked or preloaded, a library's calls to itself would end up there. */
+void *library_open_apart(const char *path, const char *symbol)
+{
+    if (dlsym(RTLD_DEFAULT, symbol) == NULL)
+        return dlopen(path, RTLD_NOW | RTLD_LOCAL);
+#ifdef RTLD_DEEPBIND
+    return dlopen(path, RTLD_NOW | RTLD_LOCAL | RTLD_DEEPBIND);
+#else
+    return NULL;
+#endif
+}
+
 void *library_copy_open(void *handle, const char *symbol, int *fd)
 {
-    /* If the original is linked or preloaded, the copy's calls to itself would end up there. */
-    const bool is_global = dlsym(RTLD_DEFAULT, symbol) != NULL;
     Dl_info original;
     char path[32];
 
-    if (is_global || dladdr(dlsym(handle, symbol), &original) == 0)
+    if (dladdr(dlsym(handle, symbol), &original) == 0)
         return NULL;
     const int file = memfd_create("library", MFD_CLOEXEC);
     if (file < 0)
         return NULL;
     snprintf(path, sizeof path, "/proc/self/fd/%d", file);
-    void *copy = copy_file(original.dli_fname, file) ? dlopen(path, RTLD_NOW | RTLD_LOCAL) : NULL;
+    void *copy = copy_file(original.dli_fname, file) ? library_open_apart(path, symbol) : NULL;
     if (copy)
         *fd = file;
     else

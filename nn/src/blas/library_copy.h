@@ -4,6 +4,9 @@
 
 /* Loads a shared library once more, with static variables of its own. */
 
+/* Like dlopen, but the library uses its own functions even if the process has a global `symbol`. */
+void *library_open_apart(const char *path, const char *symbol);
+
 /* Copies the library that defines `symbol` for `handle`.  Returns a handle as dlopen does, and a
  * descriptor to close after dlclose.  NULL: this system or process does not allow it. */
 void *library_copy_open(void *handle, const char *symbol, int *fd);

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: MIT */
 /*
- * Chooses the BLAS call for a shape.  gemm first copies both operands into a layout of its own,
- * which for a few vectors takes longer than the arithmetic.  The choice determines the last bits.
+ * Chooses the kernel for a shape: a thin one, or else a BLAS call.  gemm first copies both operands
+ * into a layout of its own, which for a few vectors takes longer than the arithmetic.  The choice
+ * determines the last bits.
  */
 #include "../base/thread.h"
 #include "gemm.h"
+#include "thin.h"
 
 #include <assert.h>
 #include <limits.h>
@@ -15,7 +17,10 @@ enum {
     COLUMNS_PER_VECTOR = 16, /* gemv is slow on shorter stored rows */
     BAND_ELEMENTS = 1 << 15, /* of the matrix; they stay in the cache for all vectors */
     BAND_COLUMNS_MAX = 1024,
-    SYRK_ORDER_MIN = 64
+    SYRK_ORDER_MIN = 64,
+    SMALL_SIDE_MAX = 32,         /* with AVX-512, gemm has faster kernels for matrices this small */
+    THIN_SIDE_MAX = 256,         /* rows or columns of C up to which a thin kernel beats gemm */
+    TRANSPOSED_COLUMNS_MAX = 128 /* likewise for a transposed B, which the thin kernel copies */
 };
 
 /* A matrix times several vectors. */
@@ -104,7 +109,7 @@ static void multiply_vectors(const struct nn_gemm *gemm, bool adds)
             add_band(&vectors, row, column, rows, columns);
 }
 
-void nn_multiply(const struct nn_products *products)
+void multiply_by_blas(const struct nn_products *products)
 {
     struct nn_gemm gemm = products->first;
     const struct vectors vectors = vectors_of(&gemm);
@@ -127,4 +132,58 @@ void nn_multiply(const struct nn_products *products)
             gemm_call(&gemm, beta);
     }
     thread_flush_denormals(flushed);
+}
+
+/* It goes by the BLAS kernel and not by the CPU, because the machines of a cluster agree on that.
+ * NULL: there is none. */
+static thin_fn *thin_kernel(bool f64)
+{
+#if defined(__x86_64__)
+    switch (gemm_kernel_class()) {
+    case CPU_AVX512:
+        return f64 ? thin_f64_avx512 : thin_f32_avx512;
+    case CPU_AVX2:
+        return f64 ? thin_f64_avx2 : thin_f32_avx2;
+    case CPU_OLD:
+        break;
+    }
+#endif
+    (void)f64;
+    return NULL;
+}
+
+static bool is_thin(const struct nn_gemm *gemm)
+{
+    const size_t side = smaller(gemm->m, gemm->n);
+
+    if (side <= THIN_VECTORS_MAX)
+        return true;
+    if (gemm_kernel_class() == CPU_AVX512 && gemm->m <= SMALL_SIDE_MAX &&
+        gemm->n <= SMALL_SIDE_MAX && gemm->k <= SMALL_SIDE_MAX)
+        return false;
+    if (gemm->transpose_a)
+        return !gemm->transpose_b && gemm->m <= THIN_SIDE_MAX && gemm->n <= THIN_SIDE_MAX;
+    if (gemm->transpose_b)
+        return gemm->m >= THIN_SIDE_MAX && gemm->n <= TRANSPOSED_COLUMNS_MAX;
+    return side <= THIN_SIDE_MAX;
+}
+
+void nn_multiply(const struct nn_products *products)
+{
+    thin_fn *const thin = is_thin(&products->first) ? thin_kernel(products->first.f64) : NULL;
+
+    if (!thin) {
+        multiply_by_blas(products);
+        return;
+    }
+    const bool flushed = thread_flush_denormals(false);
+    thin(products);
+    thread_flush_denormals(flushed);
+}
+
+bool nn_multiply_depends_on_strides(size_t m, size_t n)
+{
+    static_assert((int)VECTORS_MAX <= (int)THIN_VECTORS_MAX, "the thin kernels replace gemv");
+
+    return smaller(m, n) <= VECTORS_MAX && !thin_kernel(false);
 }

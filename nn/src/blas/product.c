@@ -1,51 +1,13 @@
 /* SPDX-License-Identifier: MIT */
-/* What the matrix service computes beside the product itself, and the hash by which two machines
- * know that both compute it to the same bits. */
-#include "../base/thread.h"
-#include "nn/blas.h"
+/* The hashes by which two machines know that both compute products to the same bits.  The thin
+ * kernels need none, because they follow from the BLAS kernel. */
+#include "gemm.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 /* Enough elements for any operand and any result of the fingerprint's shapes. */
 enum { OPERAND_ELEMENTS = 64 * 1100, RESULT_ELEMENTS = 64 * 160 };
-
-enum { SUM_CHUNK = 512 };
-
-/* Inlined, so that the loops over a whole chunk have a constant length and are vectorized. */
-__attribute__((always_inline)) static inline void sum_chunk(const struct nn_weighted_sum *sum,
-                                                            size_t first, size_t count)
-{
-    const size_t double_count = sum->f64 ? count : 0, float_count = count - double_count;
-    double totals[SUM_CHUNK];
-
-    for (size_t i = 0; i < count; i++)
-        totals[i] = -0.0; /* adding it changes nothing, not even the sign of a zero */
-    for (size_t t = 0; t < sum->count; t++) {
-        const double weight = sum->weights[t], *doubles = sum->terms[t];
-        const float *floats = sum->terms[t];
-
-        for (size_t i = 0; i < double_count; i++)
-            totals[i] += weight * doubles[first + i];
-        for (size_t i = 0; i < float_count; i++)
-            totals[i] += weight * (double)floats[first + i];
-    }
-    for (size_t i = 0; i < double_count; i++)
-        ((double *)sum->c)[first + i] = totals[i];
-    for (size_t i = 0; i < float_count; i++)
-        ((float *)sum->c)[first + i] = (float)totals[i];
-}
-
-void nn_weighted_sum(const struct nn_weighted_sum *sum)
-{
-    const bool flushed = thread_flush_denormals(false);
-    const size_t rest = sum->elements % SUM_CHUNK;
-
-    for (size_t first = 0; first < sum->elements - rest; first += SUM_CHUNK)
-        sum_chunk(sum, first, SUM_CHUNK);
-    sum_chunk(sum, sum->elements - rest, rest);
-    thread_flush_denormals(flushed);
-}
 
 static void fill(uint64_t counter, bool f64, void *operand)
 {
@@ -133,7 +95,7 @@ static uint64_t hash_special_shapes(uint64_t hash, bool f64, void *a, void *b, v
                                      .ldc = n};
 
         memset(c, 0, m * n * sizeof(double));
-        nn_multiply(&(struct nn_products){.first = gemm, .count = 1, .is_symmetric = m == n});
+        multiply_by_blas(&(struct nn_products){.first = gemm, .count = 1, .is_symmetric = m == n});
         hash = hash_values(hash, c, m * n, f64);
     }
     return hash;
