@@ -5,7 +5,7 @@
 add_library(gradwire_compute SHARED
   threads.c)
 target_link_libraries(gradwire_compute PRIVATE blocks gradwire_options)
-target_link_options(gradwire_compute PRIVATE LINKER:--exclude-libs,ALL LINKER:--as-needed)
+target_link_options(gradwire_compute PRIVATE LINKER:--exclude-libs,ALL LINKER:--as-needed LINKER:--gc-sections)
 set_target_properties(gradwire_compute PROPERTIES
   C_VISIBILITY_PRESET hidden LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/lib)
 
@@ -14,3 +14,14 @@ set_target_properties(gradwire_compute PROPERTIES
 target_sources(gradwire_compute PRIVATE predict.c ../nn/src/io/image_absent.c ../nn/src/io/npz_absent.c)
 set_source_files_properties(predict.c PROPERTIES COMPILE_DEFINITIONS _GNU_SOURCE)
 target_link_libraries(gradwire_compute PRIVATE coordinator_run m)
+
+# Matrices take the code of the service's client and of the service; see matrices/local_service.h.
+add_library(compute_matrices OBJECT matrices/local_run.c matrices/local_service.c matrices/short_calls.c
+  ../lib/src/error.c ../lib/src/matrix/service_arrays.c ../lib/src/matrix/service_calls.c
+  ../lib/src/matrix/service_reply.c)
+target_include_directories(compute_matrices PRIVATE ../lib/include)
+target_compile_definitions(compute_matrices PRIVATE _GNU_SOURCE)
+target_link_libraries(compute_matrices PRIVATE blocks gradwire_options)
+set_target_properties(compute_matrices PROPERTIES POSITION_INDEPENDENT_CODE ON C_VISIBILITY_PRESET hidden)
+target_sources(gradwire_compute PRIVATE $<TARGET_OBJECTS:compute_matrices>)
+target_link_libraries(gradwire_compute PRIVATE coordinator_serve)

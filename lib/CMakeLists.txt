@@ -11,7 +11,7 @@ add_library(gradwire_objects OBJECT src/access.c src/address.c src/api.c src/boo
   src/assembly.c src/receipts.c src/sockets.c src/stripes.c src/timeouts.c src/topology.c
   src/balance.c src/growth.c src/load.c src/paths.c src/shares.c src/standby.c src/stripe.c
   src/files/files.c src/matrix/service_api.c src/matrix/service_arrays.c src/matrix/service_buffers.c
-  src/matrix/service_calls.c src/matrix/service_future.c src/matrix/service_link.c)
+  src/matrix/service_calls.c src/matrix/service_future.c src/matrix/service_link.c src/matrix/service_reply.c)
 set(elastic_sources api.c block.c buckets.c comparison.c contribution.c cost_fit.c costs.c delta_guard.c division.c
   entry.c exchange.c forecast.c group_job.c handover.c link_rate.c local_steps.c loss_check.c
   loss_watch.c merge_rule.c options.c outliers.c overlap.c own_data.c pacing.c notices.c participant.c paths.c probe.c progress.c recovery.c rehearsal.c repeats.c reports.c

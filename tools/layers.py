@@ -124,6 +124,8 @@ LAYERS = {
     # What the Python package computes in the caller's process.
     "compute/":             ({"cluster/", "blocks/", "nn/include/"}, ANY),
     "compute/predict.c":    ({"compute/", "cluster/", "coordinator/", "nn/include/"}, ANY),
+    "compute/matrices/":    ({"cluster/", "blocks/", "compute/", "coordinator/", "lib/include/", "lib/src/error.h",
+                              "lib/src/matrix/service_future.h"} | PUBLIC, ANY),
     "node/":                ({"cluster/", "train/", "blocks/"} | PUBLIC, ANY),
     "examples/":            ({"nn/include/"},                ANY),
     "tests/":               ({"rdt/", "nn/", "cluster/", "coordinator/", "train/", "blocks/", "compute/", "node/", "lib/",

@@ -52,12 +52,20 @@ static void set_lock(const struct cpu_group *group, short type, uint32_t first, 
 void cpu_group_join(struct cpu_group *group)
 {
     const char *number = getenv("GRADWIRE_CPU_GROUP");
-    const int fd = number && number[0] ? open("/proc/self/ns/pid", O_RDONLY | O_CLOEXEC) : -1;
+
+    *group = (struct cpu_group){.is_joined = false};
+    if (number && number[0])
+        cpu_group_join_number(group, (uint32_t)strtoul(number, NULL, 10));
+}
+
+void cpu_group_join_number(struct cpu_group *group, uint32_t number)
+{
+    const int fd = open("/proc/self/ns/pid", O_RDONLY | O_CLOEXEC);
 
     *group = (struct cpu_group){.is_joined = fd >= 0, .fd = fd};
     if (fd < 0)
         return;
-    group->start = (int64_t)(uint32_t)strtoul(number, NULL, 10) * GROUP_LEN;
+    group->start = (int64_t)number * GROUP_LEN;
     group->own_start = group->start + (int64_t)getpid() * PROCESS_LEN;
     group->cpus = cpus_available();
 }

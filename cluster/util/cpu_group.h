@@ -22,6 +22,7 @@ struct cpu_group {
 };
 
 void cpu_group_join(struct cpu_group *group);
+void cpu_group_join_number(struct cpu_group *group, uint32_t number); /* instead of the variable */
 void cpu_group_leave(struct cpu_group *group);
 
 /* How many of `wanted` threads this process may use now; at least 1.  It is cheap enough for every

@@ -52,7 +52,8 @@ struct call_search {
     int files[STORE_FILES]; /* -1: none */
     struct match_store *store;
     struct match_io store_io;
-    int err; /* the errno of finishing or reading the store */
+    bool is_direct; /* each tile has the final matches of its rows, so there is no store */
+    int err;        /* the errno of finishing or reading the store */
     uint64_t capacity;
     _Atomic uint64_t added; /* matches of a threshold so far */
     struct service_found found;
@@ -77,6 +78,30 @@ static void get_bounds(void *context, uint64_t first, size_t count, float *out)
     const struct call_search *search = context;
 
     search->store_io.bounds(search->store_io.context, first, count, out);
+}
+
+static const char *write_directly(void *context, const struct match *matches, size_t count)
+{
+    struct call_search *search = context;
+    const struct call_operand *results = search->operands->results;
+    const size_t first = (size_t)matches->row * search->operation->block.search.top;
+    int64_t *indices = (void *)region_part_memory(&results[CALL_OUT].part);
+    double *scores = (void *)region_part_memory(&results[CALL_SCORES].part);
+    const bool is_distance = search->operation->block.search.metric == SEARCH_EUCLIDEAN;
+
+    for (size_t i = 0; i < count; i++) {
+        indices[first + i] = matches[i].column;
+        scores[first + i] = is_distance ? fabs(matches[i].score) : matches[i].score;
+    }
+    return NULL;
+}
+
+static void give_no_bounds(void *context, uint64_t first, size_t count, float *out)
+{
+    (void)context;
+    (void)first;
+    for (size_t i = 0; i < count; i++)
+        out[i] = -INFINITY;
 }
 
 /* Appends 8-byte values to one of the results. */
@@ -359,6 +384,8 @@ static bool examine(struct call_search *search, struct service_reply *reply)
         (search->operation->block.symmetric || check_values(search, BLOCK_B, reply));
     double expected = 0;
 
+    if (search->is_direct)
+        return is_valid;
     if (!is_valid || !check_estimate(search, &expected, reply) || !plan_distinct(search, reply) ||
         !open_store(search, expected, reply))
         return false;
@@ -432,6 +459,32 @@ static struct rounded_corpus *corpus_of(const struct call_search *search)
     return kept_corpus_for(search->service, view, &block);
 }
 
+/* The store would take longer than a search among few rows.  It is needed if several tiles share a
+ * row, if places may stay vacant, or if the equal rows of A are worth finding. */
+static bool can_write_directly(const struct call_search *search)
+{
+    const struct operation *operation = search->operation;
+    const struct block *block = &operation->block;
+    const struct call_operand *results = search->operands->results;
+
+    if (operation->where != OPERATION_LOCAL || block->search.top == 0 || block->symmetric ||
+        search->form != SEARCH_PLAIN || operation->kept[BLOCK_B])
+        return false;
+    return plan_exact(block).n == block->n &&
+           !distinct_search_compares(&search->distinct, BLOCK_A) &&
+           region_part_memory(&results[CALL_OUT].part) &&
+           region_part_memory(&results[CALL_SCORES].part);
+}
+
+static struct match_io matches_of(struct call_search *search)
+{
+    if (search->is_direct)
+        return (struct match_io){
+            .add = write_directly, .bounds = give_no_bounds, .context = search};
+    return (struct match_io){
+        .add = add_matches, .bounds = get_bounds, .finish = finish, .context = search};
+}
+
 struct call_search *call_search_open(struct call_operands *operands, struct regions *regions,
                                      struct operation *operation, struct service_reply *reply)
 {
@@ -457,8 +510,9 @@ struct call_search *call_search_open(struct call_operands *operands, struct regi
     distinct_search_init(&search->distinct, operation, are_by_columns);
     operation->starts_with_bounds = has_both;
     operation->may_seed_bounds = true;
-    operation->matches = (struct match_io){
-        .add = add_matches, .bounds = get_bounds, .finish = finish, .context = search};
+    search->is_direct = can_write_directly(search);
+    search->found.matches = search->is_direct ? search->capacity : 0;
+    operation->matches = matches_of(search);
     for (enum block_side side = BLOCK_A; side <= BLOCK_B; side++)
         if (operation->kept[side])
             search->views[side] = *view_of(search, side);
@@ -481,13 +535,13 @@ void call_search_explain(const struct call_search *search, struct service_reply 
 {
     if (search->refusal.status != SERVICE_OK)
         reply_fail(reply, search->refusal.status, "%s", search->refusal.text);
-    if (search->refusal.status != SERVICE_OK || !search->store)
+    if (search->refusal.status == SERVICE_OK && !search->operation->error)
+        reply->found = search->found;
+    if (search->refusal.status != SERVICE_OK || !search->operation->error || !search->store)
         return;
     const int err = search->err != 0 ? search->err : match_store_error(search->store);
 
-    if (!search->operation->error)
-        reply->found = search->found;
-    else if (search->added > search->capacity) {
+    if (search->added > search->capacity) {
         reply_fail(reply, SERVICE_FULL,
                    "too many matches: at least %" PRIu64 ", but the result can hold %" PRIu64
                    "; use a stricter threshold or top",

@@ -3,7 +3,7 @@
 
 #include <cluster/util/machine.h>
 #include <coordinator/listen/unix_listener.h>
-#include <coordinator/serve/ops/op.h>
+#include <coordinator/serve/call.h>
 
 #include <errno.h>
 #include <fcntl.h>
@@ -14,13 +14,10 @@
 
 enum { LAYOUTS_MAX = 1 + SERVICE_TERMS_MAX };
 
-struct call {
-    struct operation operation;
+struct client_call {
+    struct call call;
     bool is_pending;
     uint32_t id;
-    const struct call_op *op;
-    void *state; /* from op->open */
-    struct call_operands operands;
 };
 
 struct client {
@@ -33,7 +30,7 @@ struct client {
     /* The message that is being handled, and the layouts at its end. */
     uint8_t message[sizeof(struct service_request) + sizeof(struct service_layout[LAYOUTS_MAX])];
     struct service_layout layouts[LAYOUTS_MAX];
-    struct call calls[SERVICE_PENDING_MAX];
+    struct client_call calls[SERVICE_PENDING_MAX];
 };
 
 static bool send_reply(int fd, const struct service_reply *reply)
@@ -47,7 +44,7 @@ static void disconnect(struct client *client)
     client->has_input = false;
     for (size_t i = 0; i < SERVICE_PENDING_MAX; i++)
         if (client->calls[i].is_pending)
-            client->calls[i].operation.cancelled = true;
+            client->calls[i].call.operation.cancelled = true;
 }
 
 /* The socket holds a reply and a progress report for each pending request, so it fills only if the
@@ -63,20 +60,10 @@ static void answer(struct client *client, const struct service_reply *reply)
 static void on_finished(struct operation *operation)
 {
     const struct client *client = operation->context;
-    const uint8_t idx = (uint8_t)((struct call *)operation - client->calls);
+    const uint8_t idx = (uint8_t)((struct client_call *)operation - client->calls);
     const ssize_t written = write(client->finished[1], &idx, sizeof idx);
 
     assert(written == sizeof idx);
-}
-
-static void end_call(struct client *client, struct call *call)
-{
-    if (call->state)
-        call->op->close(call->state);
-    call_operands_close(&call->operands, &client->regions, &call->operation);
-    call->is_pending = false;
-    client->pending--;
-    client->regions.service->pending--;
 }
 
 static void answer_finished(struct client *client)
@@ -85,38 +72,14 @@ static void answer_finished(struct client *client)
 
     if (read(client->finished[0], &idx, sizeof idx) != sizeof idx)
         return;
-    struct call *call = &client->calls[idx];
-    const struct operation *operation = &call->operation;
-    struct service_reply reply = {.id = call->id,
-                                  .blocks = operation->blocks,
-                                  .remote_blocks = operation->remote_blocks,
-                                  .reissued_blocks = operation->repeated,
-                                  .bytes_sent = operation->bytes_sent,
-                                  .block_rows = operation->tiling.m,
-                                  .block_columns = operation->tiling.n};
-    if (operation->error) {
-        reply_fail(&reply, SERVICE_FAILED, "%s", operation->error);
-        call_operands_explain(&call->operands, &reply);
-    }
-    if (call->state)
-        call->op->explain(call->state, &reply);
-    end_call(client, call);
+    struct client_call *slot = &client->calls[idx];
+    struct service_reply reply = {.id = slot->id};
+
+    call_finish(&slot->call, &client->regions, &reply);
+    slot->is_pending = false;
+    client->pending--;
+    client->regions.service->pending--;
     answer(client, &reply);
-}
-
-static struct block block_of(const struct service_request *request)
-{
-    const struct service_operand *a = &request->operands[0];
-    const struct service_operand *b = service_operand_count(request) > 1 ? a + 1 : a;
-
-    return (struct block){.op = call_op_of(request->kind)->op,
-                          .f64 = request->f64 != 0,
-                          .transposed = {a->transposed != 0, b->transposed != 0},
-                          .broadcast = {a->broadcast != 0, b->broadcast != 0},
-                          .batch = request->batch,
-                          .m = request->m,
-                          .n = request->n,
-                          .k = request->k};
 }
 
 static enum operation_where default_where(const struct matrix_service *service,
@@ -132,17 +95,11 @@ static void start_call(struct client *client, const struct service_request *requ
                        const struct service_layout *layouts, struct service_reply *reply)
 {
     struct matrix_service *service = client->regions.service;
-    const struct call_op *op = call_op_of(request->kind);
-    struct block block = block_of(request);
-    struct call *call = client->calls;
+    struct client_call *slot = client->calls;
+    struct block block;
 
-    if (op->describe && !op->describe(&block, request, reply))
+    if (!call_describe(&block, request, reply))
         return;
-    if (!block_ok(&block) || request->where > OPERATION_NODES) {
-        reply_fail(reply, SERVICE_INVALID, "invalid placement or shape (allowed: sizes of 1 to %d)",
-                   INT32_MAX);
-        return;
-    }
     /* A client's first request is always taken, so that others cannot shut it out. */
     if (client->pending == SERVICE_PENDING_MAX ||
         (client->pending > 0 && service->pending >= MATRIX_PENDING_MAX)) {
@@ -150,44 +107,41 @@ static void start_call(struct client *client, const struct service_request *requ
                    SERVICE_PENDING_MAX, MATRIX_PENDING_MAX);
         return;
     }
-    while (call->is_pending)
-        call++;
-    call->operation =
+    while (slot->is_pending)
+        slot++;
+    slot->call.operation =
         (struct operation){.block = block,
                            .where = request->where ? (enum operation_where)request->where
                                                    : default_where(service, &block),
                            .client = client->key,
                            .finished = on_finished,
                            .context = client};
-    call->id = request->id;
-    call->is_pending = true;
+    if (!call_open(&slot->call, &client->regions, request, layouts, reply))
+        return;
+    slot->id = request->id;
+    slot->is_pending = true;
     client->pending++;
     service->pending++;
-    call->op = op;
-    call->state = op->open(&(struct call_opening){&call->operands, &client->regions, request,
-                                                  layouts, &call->operation, reply});
-    if (reply->status == SERVICE_OK)
-        dispatch_loop_submit(service->loop, &call->operation);
-    else
-        end_call(client, call);
+    dispatch_loop_submit(service->loop, &slot->call.operation);
 }
 
 static void cancel_call(struct client *client, uint32_t id)
 {
-    for (struct call *call = client->calls; call < client->calls + SERVICE_PENDING_MAX; call++)
-        if (call->is_pending && call->id == id)
-            call->operation.cancelled = true;
+    for (size_t i = 0; i < SERVICE_PENDING_MAX; i++)
+        if (client->calls[i].is_pending && client->calls[i].id == id)
+            client->calls[i].call.operation.cancelled = true;
 }
 
 static void report_progress(struct client *client, uint32_t id)
 {
-    for (struct call *call = client->calls; call < client->calls + SERVICE_PENDING_MAX; call++) {
+    for (size_t i = 0; i < SERVICE_PENDING_MAX; i++) {
+        const struct client_call *slot = &client->calls[i];
         struct service_reply reply = {.status = SERVICE_RUNNING, .id = id};
 
-        if (!call->is_pending || call->id != id)
+        if (!slot->is_pending || slot->id != id)
             continue;
-        reply.blocks = call->operation.blocks;
-        reply.done_blocks = call->operation.done;
+        reply.blocks = slot->call.operation.blocks;
+        reply.done_blocks = slot->call.operation.done;
         answer(client, &reply);
     }
 }

@@ -22,6 +22,7 @@ __all__ = [
     "Request",
     "Run",
     "Timeout",
+    "average",
     "layers",
     "matmul",
     "nearest",
@@ -37,12 +38,13 @@ _MODULE_OF = {
     "Neighbours": "cluster",
     "Nodes": "run",
     "Run": "run",
-    "matmul": "_default_cluster",
-    "nearest": "_default_cluster",
+    "average": "_matrix_functions",
+    "matmul": "_matrix_functions",
+    "nearest": "_matrix_functions",
 }
 
 if _typing.TYPE_CHECKING:  # With a visible __getattr__, a type checker would accept any misspelt name.
-    from ._default_cluster import matmul, nearest
+    from ._matrix_functions import average, matmul, nearest
     from .cluster import Cached, Cluster, Neighbours
     from .group import Group
     from .model import Model

@@ -61,8 +61,8 @@ def api() -> ctypes.CDLL:
     return library()
 
 
-def check(status: int) -> int:
-    """Raises the calling thread's latest error if `status` is one."""
+def check(status: int, source: ctypes.CDLL | None = None) -> int:
+    """Raises the calling thread's latest error if `status` is one. `source` is a library other than libgradwire."""
     if status < 0:
-        raise _ERRORS.get(status, Error)(api().gradwire_last_error().decode(errors="replace"))
+        raise _ERRORS.get(status, Error)((source or api()).gradwire_last_error().decode(errors="replace"))
     return status

@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: MIT
-"""The declarations of gradwire/cluster.h, for ctypes."""
+"""The declarations of gradwire/cluster.h and of compute/matrices, for ctypes."""
 import ctypes
 import functools
-from ctypes import POINTER, c_char_p, c_double, c_int, c_int64, c_size_t, c_uint16, c_uint32, c_uint64, c_void_p
+from ctypes import (POINTER, c_bool, c_char_p, c_double, c_int, c_int64, c_size_t, c_uint16, c_uint32, c_uint64,
+                    c_void_p)
 from typing import Any
 
+from ._binding import check
 from ._native import library
 
 Counters = c_uint64 * 6  # struct gradwire_report
@@ -42,28 +44,62 @@ class FileArray(ctypes.Structure):
                 ("offset", c_uint64), ("shape", POINTER(c_size_t)), ("strides", POINTER(c_int64))]
 
 
+class ShortProduct(ctypes.Structure):
+    _fields_ = [("m", c_uint64), ("n", c_uint64), ("k", c_uint64), ("f64", c_bool), ("transposed", c_bool * 2)]
+
+
+class ShortSum(ctypes.Structure):
+    _fields_ = [("elements", c_uint64), ("count", c_uint64), ("terms", POINTER(c_void_p)),
+                ("weights", POINTER(c_double)), ("f64", c_bool)]
+
+
+_RESULT = POINTER(c_void_p)
+_Signatures = dict[str, tuple[Any, ...]]
+
+# Both libraries have these.
+_CALLS: _Signatures = {
+    "last_error": (c_char_p,),
+    "cluster_close": (None, c_void_p),
+    "attach_file": (c_int, c_void_p, POINTER(FileArray), POINTER(c_uint32)),
+    "uncache": (None, c_void_p, c_uint32),
+    **dict.fromkeys(("matmul", "add", "sub", "average"), (c_int, c_void_p, POINTER(Args), _RESULT)),
+    "nearest": (c_int, c_void_p, POINTER(NearestArgs), _RESULT),
+    "future_wait": (c_int, c_void_p, c_int64),
+    "future_progress": (c_double, c_void_p),
+    "future_cancel": (c_int, c_void_p),
+    "future_free": (None, c_void_p),
+}
+
+
+def _declare(loaded: ctypes.CDLL, signatures: _Signatures) -> ctypes.CDLL:
+    for name, signature in (_CALLS | signatures).items():
+        function = getattr(loaded, f"gradwire_{name}")
+        function.restype, *function.argtypes = signature
+    return loaded
+
+
 @functools.cache
 def api() -> ctypes.CDLL:
-    result = POINTER(c_void_p)
-    signatures: dict[str, tuple[Any, ...]] = {
-        "cluster_open": (c_int, result, c_char_p),
-        "cluster_open_fd": (c_int, result, c_int),
+    return _declare(library(), {
+        "cluster_open": (c_int, _RESULT, c_char_p),
+        "cluster_open_fd": (c_int, _RESULT, c_int),
+        "cluster_is_connected": (c_int, c_void_p),
         "cluster_disconnect": (None, c_void_p),
-        "cluster_close": (None, c_void_p),
-        "cluster_alloc": (c_int, c_void_p, c_size_t, result),
-        "cluster_alloc_private": (c_int, c_void_p, c_size_t, result),
+        "cluster_alloc": (c_int, c_void_p, c_size_t, _RESULT),
+        "cluster_alloc_private": (c_int, c_void_p, c_size_t, _RESULT),
         "cluster_free": (None, c_void_p, c_void_p),
         "cache_typed": (c_int, c_void_p, POINTER(Operand), c_size_t, c_int, POINTER(c_uint32)),
-        "attach_file": (c_int, c_void_p, POINTER(FileArray), POINTER(c_uint32)),
-        "uncache": (None, c_void_p, c_uint32),
-        "nearest": (c_int, c_void_p, POINTER(NearestArgs), result),
-        "future_wait": (c_int, c_void_p, c_int64),
-        "future_progress": (c_double, c_void_p),
-        "future_cancel": (c_int, c_void_p),
-        "future_free": (None, c_void_p),
-    }
-    signatures.update(dict.fromkeys(("matmul", "add", "sub", "average"), (c_int, c_void_p, POINTER(Args), result)))
-    for name, signature in signatures.items():
-        function = getattr(library(), f"gradwire_{name}")
-        function.restype, *function.argtypes = signature
-    return library()
+    })
+
+
+@functools.cache
+def local_api() -> ctypes.CDLL:
+    """The same calls, computed in this process."""
+    loaded = _declare(library("gradwire_compute"), {
+        "compute_open": (c_int, _RESULT, c_uint32, c_uint32),
+        "compute_product": (c_bool, POINTER(ShortProduct), c_void_p, c_void_p, c_void_p, c_uint32, c_void_p),
+        "compute_sum": (c_bool, POINTER(ShortSum), c_void_p, c_uint32, c_void_p),
+    })
+    start_with_gil = ctypes.PYFUNCTYPE(c_int)(("gradwire_compute_start_matrices", loaded))
+    check(start_with_gil(), loaded)
+    return loaded

@@ -1,12 +1,10 @@
 # SPDX-License-Identifier: MIT
-"""`gradwire.matmul` and `gradwire.nearest`, which share one service that the process starts at its first call."""
+"""The service in which KNeighborsTransformer caches its rows by default. The process starts it at the first use."""
 
 import os
 import threading
-from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
-
-from numpy.typing import ArrayLike, NDArray
+from collections.abc import Callable
+from typing import TypeVar
 
 from ._thread_limit import thread_limit
 from ._warnings import warn_caller
@@ -48,30 +46,3 @@ def _compute(request: Callable[[Cluster], _Result]) -> _Result:
             raise
     warn_caller(f"{death}; repeating the call with a new one", RuntimeWarning)
     return request(_default.cluster())
-
-
-def matmul(a: ArrayLike, b: ArrayLike, *, out: NDArray[Any] | None = None) -> NDArray[Any]:
-    """Returns a @ b, for vectors, matrices or stacks of matrices. They and `out` may be memmaps larger than memory.
-
-    This is `Cluster.matmul` on a service that starts with the first call, uses this machine alone, and ends with the
-    process. Long calls show their progress. For more machines or other settings, use `Cluster.start`.
-    """
-    return _compute(lambda cluster: cluster.matmul(a, b, out=out))
-
-
-def nearest(
-    a: ArrayLike,
-    b: ArrayLike | None = None,
-    *,
-    top: int | None = None,
-    within: float | None = None,
-    metric: str | None = None,
-    out: Sequence[NDArray[Any]] | None = None,
-) -> Any:
-    """Finds the rows of `b` that best match each row of `a`, exactly. Without `b`, it searches the other rows of `a`.
-
-    With `top`, it returns the `indices` and `scores` of that many matches for each row. With `within`, it returns a
-    SciPy CSR matrix of all pairs at least that similar, or at most that distant. `metric` is "cosine" (the default),
-    "dot" or "euclidean". This is `Cluster.nearest`, which has the details, on the service of `gradwire.matmul`.
-    """
-    return _compute(lambda cluster: cluster.nearest(a, b, top=top, within=within, metric=metric, out=out))

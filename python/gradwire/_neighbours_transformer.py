@@ -58,7 +58,7 @@ class KNeighborsTransformer(ClassNamePrefixFeaturesOutMixin, TransformerMixin, B
     """Turns rows into the sparse graph of their exact nearest neighbours, like scikit-learn's class of this name.
 
     `metric` is "minkowski" with `p=2`, "euclidean", "l2", "sqeuclidean" or "cosine". `algorithm`, `leaf_size` and
-    `n_jobs` have no effect. The search runs on `cluster`, or else on the service of `gradwire.nearest`. A clone shares
+    `n_jobs` have no effect. The search runs on `cluster`, or else on a service that the process starts. A clone shares
     the cluster. A pickle cannot hold a connection, so its `cluster` is None.
 
     `fit` caches the rows in that service, if it has space for them. An estimator that comes to a different service, as

@@ -15,10 +15,14 @@ from ._scratch import cleaner_pipes
 from ._thread_limit import thread_limit
 
 
+def cpu_group_number() -> int:
+    """It is the same in the threads and workers of a sweep, unless they have different CPUs."""
+    return zlib.crc32(repr((os.getpgrp(), sorted(os.sched_getaffinity(0)))).encode())
+
+
 def cpu_group() -> dict[str, str]:
-    """Returns a variable that is the same in the threads and workers of a sweep, unless they have different CPUs."""
-    number = zlib.crc32(repr((os.getpgrp(), sorted(os.sched_getaffinity(0)))).encode())
-    return {"GRADWIRE_CPU_GROUP": str(number)}
+    """Returns the variable that puts a program into this process's group."""
+    return {"GRADWIRE_CPU_GROUP": str(cpu_group_number())}
 
 
 def owned_options(pass_fds: Sequence[int] = ()) -> dict[str, Any]:

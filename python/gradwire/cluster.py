@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import copy
 import ctypes
+import dataclasses
+import functools
 import os
+import threading
 import weakref
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, NamedTuple, Self, TypeVar
 
@@ -16,16 +19,20 @@ from numpy.typing import ArrayLike, DTypeLike, NDArray
 from ._addresses import Address, optional_address_text
 from ._binding import check
 from ._cluster_binding import api
-from ._matrices import _arithmetic, _frames, _memory, _nearest, _values
+from ._matrices import _arithmetic, _averages, _memory, _nearest, _values
 from ._matrices._call import Call, Pending, cache
 from ._matrices._future import CallFuture
+from ._matrices._in_process import InProcess, shows_progress
 from ._matrices._nearest import Neighbours
 from ._matrices._service import OwnService
+from ._warnings import warn_caller
 from .errors import Error, InputError, PeerError
 
 __all__ = ["Cached", "Cluster", "Neighbours", "Report"]
 
 _PENDING_MAX = 64
+_PATH_BYTES_MAX = 107
+_LISTED_MAX = 8  # cached matrices in a message
 
 _Result = TypeVar("_Result")
 
@@ -44,12 +51,14 @@ class Report(NamedTuple):
 class Cached:
     """An operand stored in the service, from `Cluster.cache`. It is released when it is no longer referenced.
 
-    It multiplies with `@` on either side, and SciPy's iterative solvers take it as a linear operator. As in NumPy, a
-    float32 matrix times a float64 operand is computed in float64.
+    It multiplies with `@` or `np.dot` on either side, and SciPy's iterative solvers take it as a linear operator. As in
+    NumPy, a float32 matrix times a float64 operand is computed in float64.
     """
 
-    def __init__(self, cluster: Cluster, handle: _memory.Handle, value: _values.Value) -> None:
+    def __init__(self, cluster: Cluster, connection: _memory.Handle, handle: _memory.Handle,
+                 value: _values.Value) -> None:
         self._cluster = cluster
+        self._connection = connection
         self._handle = handle
         self._value = value
         self.shape = value.shape
@@ -77,12 +86,35 @@ class Cached:
                             "write `A @ v`, or use the methods of Cluster")
         return self._cluster.matmul(*inputs, out=out)
 
-    def dot(self, other: ArrayLike | Cached) -> NDArray[Any]:
+    def __array_function__(self, function: Callable[..., Any], types: Collection[type], args: Sequence[Any],
+                           options: dict[str, Any]) -> Any:
+        """Serves np.dot. Other functions behave as without this method, so np.transpose calls `transpose`."""
+        if function is np.dot:
+            return self._dot(*args, **options)
+        return getattr(function, "_implementation", function)(*args, **options)
+
+    def _dot(self, a: ArrayLike | Cached, b: ArrayLike | Cached, out: NDArray[Any] | None = None) -> NDArray[Any]:
+        shapes = self._cluster._value(a).shape, self._cluster._value(b).shape
+        if not shapes[0] or len(shapes[1]) not in (1, 2):  # NumPy's dot and matmul differ there
+            raise InputError(f"dot takes a vector or a matrix, not the shapes {shapes[0]} and {shapes[1]}; "
+                             "write `A @ v` for stacks")
+        return self._cluster.matmul(a, b, out=out)
+
+    def dot(self, other: ArrayLike | Cached, out: NDArray[Any] | None = None) -> NDArray[Any]:
         """self @ other, for a vector or a matrix."""
-        shape = self._cluster._value(other).shape
-        if len(shape) > 2:  # NumPy's dot and matmul differ there
-            raise InputError(f"dot takes a vector or a matrix, not the shape {shape}; write `A @ v` for stacks")
-        return self @ other
+        return self._dot(self, other, out)
+
+    def transpose(self, *axes: Any) -> Cached:
+        """The same operand with its axes reversed, or in the given order, as in NumPy."""
+        try:
+            order = np.empty(range(self.ndim)).transpose(*axes).shape  # Each axis has its number as its length.
+        except ValueError as error:
+            raise InputError(f"cannot transpose the shape {self.shape}: {error}") from None
+        labels = tuple(self._value.axes[axis] for axis in order) if self._value.axes else ()
+        other = copy.copy(self)
+        other._value = dataclasses.replace(self._value.transposed(order), axes=labels)
+        other.shape = other._value.shape
+        return other
 
     def matvec(self, x: ArrayLike) -> NDArray[Any]:
         """self @ x, for a vector or one column."""
@@ -119,13 +151,22 @@ class Cached:
         self._handle.free()
 
 
+def _connect(path: str | os.PathLike[str]) -> _memory.Handle:
+    pointer = ctypes.c_void_p()
+    check(api().gradwire_cluster_open(pointer, os.fsencode(path)))
+    return _memory.Handle(pointer, api().gradwire_cluster_close)
+
+
 class Cluster:
     """A connection to the service's Unix socket. Threads may share it, but each process opens its own.
 
     `Cluster(path)` connects to a running service, and `Cluster.start()` starts a private one.
 
     Operations follow NumPy's rules for shapes, and compute in float32 or float64. With `distribute=None` the service
-    uses its nodes when that is faster; True and False decide for it. Each call can override this.
+    uses its nodes when that is faster; True and False decide for it. Each call can override this. A call that is
+    certain to stay on this machine runs in the caller's process, unless it is asynchronous or has a cached operand.
+
+    If a running service is restarted, the next call connects again, and warns of the cached operands that are gone.
 
     The service reads a memmap, or any view of one, from its file in parts. `out` is an array or memmap that receives
     the result and is returned. It must have the result's shape and dtype, and overlap no operand. Sparse and complex
@@ -135,9 +176,10 @@ class Cluster:
     """
 
     def __init__(self, path: str | os.PathLike[str] = "gradwire.sock", *, distribute: bool | None = None) -> None:
-        pointer = ctypes.c_void_p()
-        check(api().gradwire_cluster_open(pointer, os.fsencode(path)))
-        self._set_up(_memory.Handle(pointer, api().gradwire_cluster_close), distribute)
+        self._set_up(_connect(path), distribute)
+        # A socket's path is short, so a relative one may work where the absolute one would not.
+        absolute = os.path.abspath(path)
+        self._path = absolute if len(os.fsencode(absolute)) <= _PATH_BYTES_MAX else path
 
     @classmethod
     def start(cls, pool: str | None = None, *, nodes: int | None = None, listen: Address | None = None,
@@ -165,13 +207,18 @@ class Cluster:
             service.stop()
             raise
         cluster._service = service
-        cluster._shows_progress = os.environ.get("GRADWIRE_PROGRESS") != "0" if progress is None else progress
+        cluster._has_nodes = pool is not None
+        cluster._shows_progress = shows_progress(progress)
+        cluster._in_process = InProcess(None if threads is None else int(threads), cluster._shows_progress)
         return cluster
 
     def _set_up(self, connection: _memory.Handle, distribute: bool | None) -> None:
         self._connection = connection
         self._service: OwnService | None = None
-        self._shows_progress = False
+        self._has_nodes, self._is_closed, self._shows_progress = True, False, False
+        self._in_process = InProcess(progress=False)
+        self._cached: weakref.WeakKeyDictionary[_memory.Handle, str] = weakref.WeakKeyDictionary()  # their names
+        self._connecting = threading.Lock()
         self._waiters = ThreadPoolExecutor(_PENDING_MAX, "gradwire")
         self.distribute = distribute
         self.last_report: Report | None = None
@@ -184,6 +231,7 @@ class Cluster:
 
     def close(self) -> None:
         """Cancels pending requests, releases cached operands, and ends the service of `start`. Results stay valid."""
+        self._is_closed = True
         if self._service:
             self._service.stop()
         api().gradwire_cluster_disconnect(self._connection)
@@ -193,22 +241,38 @@ class Cluster:
     def matmul(self, a: ArrayLike | Cached, b: ArrayLike | Cached, *, out: NDArray[Any] | None = None,
                distribute: bool | None = None) -> NDArray[Any]:
         """a @ b, for vectors, matrices or stacks of matrices."""
+        if self._stays_here(distribute, (a, b)):
+            return self._compute_here(self._in_process.matmul, a, b, out)
         return self._wait(self._matmul(a, b, out, distribute))
 
     def add(self, a: ArrayLike | Cached, b: ArrayLike | Cached, *, out: NDArray[Any] | None = None,
             distribute: bool | None = None) -> NDArray[Any]:
         """a + b."""
-        return self._wait(self._sum("add", (a, b), None, out, distribute))
+        if self._stays_here(distribute, (a, b)):
+            return self._compute_here(self._in_process.combine, "add", (a, b), out)
+        return self._wait(self._sum("add", a, b, out, distribute))
 
     def sub(self, a: ArrayLike | Cached, b: ArrayLike | Cached, *, out: NDArray[Any] | None = None,
             distribute: bool | None = None) -> NDArray[Any]:
         """a - b."""
-        return self._wait(self._sum("sub", (a, b), None, out, distribute))
+        if self._stays_here(distribute, (a, b)):
+            return self._compute_here(self._in_process.combine, "sub", (a, b), out)
+        return self._wait(self._sum("sub", a, b, out, distribute))
 
-    def average(self, arrays: Iterable[ArrayLike | Cached], weights: ArrayLike | None = None, *,
-                out: NDArray[Any] | None = None, distribute: bool | None = None) -> NDArray[Any]:
-        """The weighted mean of up to 256 arrays, element by element."""
-        return self._wait(self._sum("average", arrays, weights, out, distribute))
+    def average(self, arrays: Iterable[Any], weights: ArrayLike | None = None, *, out: NDArray[Any] | None = None,
+                distribute: bool | None = None) -> Any:
+        """The weighted mean of up to 256 arrays or models, element by element.
+
+        A model is a list, tuple or dictionary of arrays or tensors, and may be nested. The mean has the form of the
+        first model, and each entry keeps its kind, device and floating-point type. An integer tensor, such as a counter
+        in a `state_dict`, is rounded and keeps its type. `out` is only for arrays.
+
+        Raises InputError if the keys or the shapes differ. Nothing is broadcast.
+        """
+        copies = _averages.list_copies(arrays)
+        if self._stays_here(distribute, copies):
+            return self._compute_here(self._in_process.average, copies, weights, out)
+        return self._wait(self._average(copies, weights, out, distribute))
 
     def nearest(self, a: ArrayLike | Cached, b: ArrayLike | Cached | None = None, *, top: int | None = None,
                 within: float | None = None, metric: str | None = None, out: Sequence[NDArray[Any]] | None = None,
@@ -231,7 +295,10 @@ class Cluster:
         Raises InputError for NaN or infinity, and MemoryError if the result does not fit. Under the cosine, zero rows
         have the similarity 0 with every row, and cause a RuntimeWarning.
         """
-        return self._wait(self._search(a, b, _nearest.Options(top, within, metric, out), distribute))
+        options = _nearest.Options(top, within, metric, out)
+        if self._stays_here(distribute, (a, b)):
+            return self._compute_here(self._in_process.nearest, a, b, options)
+        return self._wait(self._search(a, b, options, distribute))
 
     def matmul_async(self, a: ArrayLike | Cached, b: ArrayLike | Cached, *, out: NDArray[Any] | None = None,
                      distribute: bool | None = None) -> Future[NDArray[Any]]:
@@ -244,17 +311,17 @@ class Cluster:
     def add_async(self, a: ArrayLike | Cached, b: ArrayLike | Cached, *, out: NDArray[Any] | None = None,
                   distribute: bool | None = None) -> Future[NDArray[Any]]:
         """`add` as a future."""
-        return self._future(self._sum("add", (a, b), None, out, distribute))
+        return self._future(self._sum("add", a, b, out, distribute))
 
     def sub_async(self, a: ArrayLike | Cached, b: ArrayLike | Cached, *, out: NDArray[Any] | None = None,
                   distribute: bool | None = None) -> Future[NDArray[Any]]:
         """`sub` as a future."""
-        return self._future(self._sum("sub", (a, b), None, out, distribute))
+        return self._future(self._sum("sub", a, b, out, distribute))
 
-    def average_async(self, arrays: Iterable[ArrayLike | Cached], weights: ArrayLike | None = None, *,
-                      out: NDArray[Any] | None = None, distribute: bool | None = None) -> Future[NDArray[Any]]:
+    def average_async(self, arrays: Iterable[Any], weights: ArrayLike | None = None, *,
+                      out: NDArray[Any] | None = None, distribute: bool | None = None) -> Future[Any]:
         """`average` as a future."""
-        return self._future(self._sum("average", arrays, weights, out, distribute))
+        return self._future(self._average(_averages.list_copies(arrays), weights, out, distribute))
 
     def nearest_async(self, a: ArrayLike | Cached, b: ArrayLike | Cached | None = None, *, top: int | None = None,
                       within: float | None = None, metric: str | None = None,
@@ -267,17 +334,22 @@ class Cluster:
 
         The copy of a memmap is a temporary file. Each node receives its part once, at the first use.
         """
-        return Cached(self, *cache(self._connection, _values.value_of(array)))
+        connection = self._connected()
+        cached = Cached(self, connection, *cache(connection, _values.value_of(array)))
+        self._cached[cached._handle] = repr(cached)
+        return cached
 
     def empty(self, shape: int | Sequence[int], dtype: DTypeLike = np.float32) -> NDArray[Any]:
         """An uninitialized array in shared memory, which operations read without a copy. Forked children share it."""
-        return _memory.shared_array(self._connection, shape, dtype)
+        return _memory.shared_array(self._connected(), shape, dtype)
 
     def _value(self, given: ArrayLike | Cached) -> _values.Value:
         if not isinstance(given, Cached):
             return _values.value_of(given)
-        if given._cluster._connection is not self._connection or not given._handle.free.alive:
+        if given._cluster is not self or not given._handle.free.alive:
             raise InputError("the cached operand was released or belongs to another Cluster")
+        if given._connection is not self._connection:
+            raise PeerError(f"{given!r} is gone, because the matrix service was restarted; cache the array again")
         return given._value
 
     def _has_lost_service(self) -> bool:
@@ -290,24 +362,60 @@ class Cluster:
         if self._service:
             self._service.issue_warnings()
 
-    def _call(self, distribute: bool | None) -> Call:
+    def _reconnect(self) -> None:
+        self._connection = _connect(self._path)
+        gone = [name for handle, name in self._cached.items() if handle.free.alive]
+        self._cached.clear()
+        if gone:
+            more = f" and {len(gone) - _LISTED_MAX} more" if len(gone) > _LISTED_MAX else ""
+            warn_caller(f"the matrix service was restarted, so these operands are gone: "
+                        f"{', '.join(gone[:_LISTED_MAX])}{more}; cache the arrays again", RuntimeWarning)
+
+    def _connected(self) -> _memory.Handle:
+        """Returns the connection, which is a new one if the service that others run has been restarted."""
         if death := self._death():
             raise death
-        return Call(self._connection, self.distribute if distribute is None else distribute)
+        if self._service is None and not self._is_closed and not api().gradwire_cluster_is_connected(self._connection):
+            with self._connecting:
+                if not api().gradwire_cluster_is_connected(self._connection):
+                    self._reconnect()
+        return self._connection
+
+    def _stays_here(self, distribute: bool | None, operands: Iterable[Any]) -> bool:
+        """Only the service knows what its nodes would gain, and only it has the cached operands."""
+        is_declined = (self.distribute if distribute is None else distribute) is False
+        if self._is_closed or (self._has_nodes and not is_declined):
+            return False
+        return not any(isinstance(operand, Cached) for operand in operands)
+
+    def _compute_here(self, operation: Callable[..., _Result], *arguments: Any) -> _Result:
+        result = operation(*arguments)
+        self.last_report = Report(*self._in_process.counters)
+        self._issue_warnings()
+        return result
+
+    def _call(self, distribute: bool | None) -> Call:
+        return Call(self._connected(), self.distribute if distribute is None else distribute)
 
     def _matmul(self, a: ArrayLike | Cached, b: ArrayLike | Cached, out: NDArray[Any] | None,
                 distribute: bool | None) -> Pending[NDArray[Any]]:
         return _arithmetic.multiply(self._call(distribute), self._value(a), self._value(b), out)
 
-    def _sum(self, name: str, arrays: Iterable[ArrayLike | Cached], weights: ArrayLike | None,
-             out: NDArray[Any] | None, distribute: bool | None) -> Pending[NDArray[Any]]:
-        if not isinstance(arrays, list | tuple):
-            _values.refuse_unsupported(arrays)
-        return _arithmetic.combine(self._call(distribute), name, list(map(self._value, arrays)), weights, out)
+    def _sum(self, name: str, a: ArrayLike | Cached, b: ArrayLike | Cached, out: NDArray[Any] | None,
+             distribute: bool | None) -> Pending[NDArray[Any]]:
+        return _arithmetic.combine(self._call(distribute), name, [self._value(a), self._value(b)], None, out)
+
+    def _average(self, copies: list[Any], weights: ArrayLike | None, out: NDArray[Any] | None,
+                 distribute: bool | None) -> Pending[Any]:
+        call = self._call(distribute)
+        if not _averages.are_models(copies, out):
+            return _arithmetic.combine(call, "average", _averages.terms_of(copies, self._value), weights, out)
+        mean_here = functools.partial(self._in_process.mean, weights=weights)
+        return _averages.Models(copies).request(call, weights, mean_here)
 
     def _search(self, a: ArrayLike | Cached, b: ArrayLike | Cached | None, options: _nearest.Options,
                 distribute: bool | None) -> Pending[Any]:
-        a, b = _values.join_batches(_frames.vectors_of(a)), _values.join_batches(_frames.vectors_of(b))
+        a, b = _nearest.rows_of(a), _nearest.rows_of(b)
         return _nearest.search(self._call(distribute), self._value(a), None if b is None else self._value(b), options)
 
     def _wait(self, pending: Pending[_Result]) -> _Result:

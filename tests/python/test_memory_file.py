@@ -25,7 +25,7 @@ class OldPython(unittest.TestCase):
 
     def test_the_service_starts(self):
         with gradwire.Cluster.start(nodes=1) as cluster:
-            np.testing.assert_array_equal(cluster.matmul(np.eye(3), np.ones((3, 2))), np.ones((3, 2)))
+            np.testing.assert_array_equal(cluster.cache(np.eye(3)) @ np.ones((3, 2)), np.ones((3, 2)))
 
     def test_a_member_starts(self):
         processes = Processes()

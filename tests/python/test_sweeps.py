@@ -56,7 +56,7 @@ class Cores(SweepCase):
 
             def threads_for_a_product():
                 with gradwire.Cluster.start() as cluster:
-                    assert np.array_equal(cluster.matmul(a, b), expected)
+                    assert np.array_equal(cluster.matmul_async(a, b).result(), expected)
                     return len(os.listdir(f"/proc/{cluster._service._process.pid}/task"))
 
             alone = threads_for_a_product()
@@ -70,7 +70,7 @@ class Cores(SweepCase):
 class Endings(SweepCase):
     def test_a_killed_process_leaves_nothing(self):
         for nodes in (0, 2):
-            script = self.start(f"gradwire.matmul(x, x.T); small().fit(x, y, nodes={nodes}, **ENDLESS)")
+            script = self.start(f"cluster = gradwire.Cluster.start(); small().fit(x, y, nodes={nodes}, **ENDLESS)")
             self.wait_for_trainings(script, 1)
             script.kill()
             self.assert_nothing_is_left()

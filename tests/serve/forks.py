@@ -92,7 +92,7 @@ def forked_workers():
     with e2e.Place(1, 1) as place:
         service = Service(place)
         node = service.node("a")
-        with gradwire.Cluster(service.socket, distribute=False) as cluster:
+        with gradwire.Cluster(service.socket) as cluster:
             writes_stay_private(cluster)
             inherited_memory_is_not_reused(cluster)
             empty_stays_shared(cluster)

@@ -54,7 +54,7 @@ def ambiguous_sums(cluster):
     for terms in itertools.permutations((frame, frame.to_numpy(), frame.iloc[::-1, ::-1])):
         raises(gradwire.InputError, "one has no labels", cluster.average, terms)
     assert np.array_equal(cluster.average([frame, frame.to_numpy(), frame], [1, 1, 2]), frame)
-    assert np.array_equal(cluster.average([frame, 0, frame[::-1]], [1, 2, 1]), (frame + frame[::-1]) / 4)
+    assert np.array_equal(cluster.average([frame, 0 * frame, frame[::-1]], [1, 2, 1]), (frame + frame[::-1]) / 4)
     raises(gradwire.InputError, "labels repeat", cluster.add, labelled([0, 1] * 9), labelled([1, 0] * 9))
     nested, other = (pd.MultiIndex.from_tuples(PAIRS, names=names) for names in (["p", "q"], ["p", "r"]))
     for labels in (other[::-1], pd.Index(list("xxy"), name="p")):
@@ -122,7 +122,7 @@ def like_xarray():
         square = a.drop_vars(["x", "y"])
         raises(gradwire.InputError, "dimensions", cluster.nearest, square, square.T, top=1, metric="dot")
         raises(gradwire.InputError, "one has no labels", cluster.average, [a, a.values, a.T])
-        assert np.array_equal(cluster.average([a, a.values, a[0]], [1, 1, 2]), (a + a[0]) / 2)
+        assert np.array_equal(cluster.average([a, a, a[0]], [1, 1, 2]), (a + a[0]) / 2)
         unnamed = xarray.DataArray(a.values)
         assert np.array_equal(cluster.matmul(unnamed, unnamed[:, 0]), a.values @ a.values[:, 0])
         raises(gradwire.InputError, "dimensions", cluster.matmul, a, named(z="fde", y="fde"))

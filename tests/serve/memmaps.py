@@ -127,7 +127,7 @@ def memmaps_that_change():
         for node in nodes:
             node.send_signal(signal.SIGSTOP)
         future = cluster.matmul_async(x, x, out=out)
-        cluster.add(1, 1, distribute=False)  # requests are taken in order, so the product has been accepted
+        cluster.add_async(1, 1, distribute=False).result()  # requests are taken in order, so that one was accepted
         x += 1
         for node in nodes:
             node.send_signal(signal.SIGCONT)

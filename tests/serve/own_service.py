@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""gradwire.matmul, gradwire.nearest and Cluster.start, which manage their own service."""
+"""Cluster.start and the default service of KNeighborsTransformer, which belong to the caller's process."""
 
 import contextlib
 import io
@@ -27,13 +27,13 @@ from service import ROOT, e2e, main
 
 # isort: split
 import gradwire
-from gradwire import _terminal
+from gradwire import _default_cluster, _terminal
 
 expect = unittest.TestCase()
 X = np.random.default_rng(1).integers(-9, 10, (300, 20)).astype("f4")  # Sums are exact.
 PRODUCT = X @ X.T
 # The survey of these repeated rows takes many minutes, and no memory.
-ENDLESS = "nearest(np.ones(2048, 'i1'), np.broadcast_to(np.ones(2048, 'i1'), (1 << 30, 2048)), top=1)"
+ENDLESS = "nearest_async(np.ones(2048, 'i1'), np.broadcast_to(np.ones(2048, 'i1'), (1 << 30, 2048)), top=1)"
 PRELUDE = "import gradwire, numpy as np, os, signal, sys\nsignal.signal(signal.SIGINT, signal.default_int_handler)\n"
 
 
@@ -77,7 +77,11 @@ def start_script(place, script):
     return place.start(*command, cwd=os.getcwd(), stdin=subprocess.PIPE, process_group=0, is_private=True)
 
 
-def check_product(factor=1, multiply=gradwire.matmul):
+def on_default_service(a, b):
+    return _default_cluster._compute(lambda cluster: cluster.matmul_async(a, b).result())
+
+
+def check_product(factor=1, multiply=on_default_service):
     """It neither imports np.testing nor calls BLAS, whose locks a fork in a different thread would copy."""
     assert np.array_equal(multiply(factor * X, X.T), factor * PRODUCT)
 
@@ -119,16 +123,16 @@ def own_service_calls():
 
 
 def own_service_dies():
-    with clean_place(), ThreadPoolExecutor(1) as thread:
+    with clean_place():
         with gradwire.Cluster.start() as cluster:
             (service,) = children()
-            call = thread.submit(eval, f"cluster.{ENDLESS}", {"cluster": cluster, "np": np})
+            call = eval(f"cluster.{ENDLESS}", {"cluster": cluster, "np": np})
             await_work(service)
             os.kill(service, signal.SIGKILL)
             expect.assertRaisesRegex(gradwire.PeerError, "killed by signal 9", call.result)
-            expect.assertRaisesRegex(gradwire.PeerError, "killed by signal 9", cluster.matmul, X, X.T)
+            expect.assertRaisesRegex(gradwire.PeerError, "killed by signal 9", cluster.matmul_async, X, X.T)
 
-        kept = gradwire.matmul(X, X.T)
+        kept = on_default_service(X, X.T)
         for number in (signal.SIGKILL, signal.SIGTERM):
             (service,) = children()
             os.kill(service, number)
@@ -146,7 +150,7 @@ def own_service_dies():
 
         victims = children()
         with expect.assertWarnsRegex(RuntimeWarning, "signal 9.*repeating"):
-            np.testing.assert_array_equal(gradwire.matmul(KillsService(), X.T), kept)
+            np.testing.assert_array_equal(on_default_service(KillsService(), X.T), kept)
 
 
 def own_service_forks():
@@ -162,22 +166,22 @@ def own_service_forks():
             assert 1 <= len(services) <= 2
             await_end(services)
             busy.result()
-        thread.submit(lambda: check_product(1, local.cluster.matmul)).result()
+        thread.submit(lambda: check_product(1, lambda a, b: local.cluster.cache(a) @ b)).result()
 
 
 def own_service_signals():
     script = f"""
 os.close(1)
-gradwire.matmul([1], [1])
+cluster = gradwire.Cluster.start()
 if (child := os.fork()) == 0:
     sys.stdin.read()
     sys.exit()
 try:
     print("child", child, file=sys.stderr)
-    gradwire.{ENDLESS}
+    cluster.{ENDLESS}.result()
 except KeyboardInterrupt:
-    print("then", gradwire.matmul([2], [3]), file=sys.stderr)
-gradwire.{ENDLESS}
+    print("then", cluster.cache([2]) @ [3], file=sys.stderr)
+cluster.{ENDLESS}.result()
 """
     with clean_place() as place:
         client = start_script(place, script)
@@ -194,7 +198,8 @@ gradwire.{ENDLESS}
         client.stdin.close()
         await_end([child])
 
-        quiet = start_script(place, "import warnings; warnings.simplefilter('error'); print(gradwire.matmul([2], [3]))")
+        strict = "import warnings; warnings.simplefilter('error')\n"
+        quiet = start_script(place, strict + "print(gradwire.Cluster.start().cache([2]) @ [3])")
         output, errors = e2e.finish(quiet)
         assert output == "6.0\n" and "Warning" not in errors, errors
         for words, text in ((["1"], "inherited Unix socket"), (["9", "--socket", "s"], "together")):
@@ -237,10 +242,10 @@ def progress_in_a_terminal():
             while not re.search(UNDER_WAY, shown):
                 assert select.select([screen], [], [], e2e.PATIENCE)[0] and "\n" not in shown, shown
                 shown += os.read(screen, 4096).decode()
-            (service,) = children(client.pid)
+            services = children(client.pid)
             client.send_signal(signal.SIGINT)
             assert client.wait(e2e.PATIENCE) == -signal.SIGINT
-            await_end([service])
+            await_end(services)
 
 
 def progress_in_jupyter():
@@ -269,11 +274,7 @@ def progress_in_jupyter():
             client.wait_for_ready(e2e.PATIENCE)
             assert run(f"import sys; sys.path.insert(0, {str(ROOT / 'python')!r})\n{PRELUDE}") == (None, "")
             assert run(LONG_SEARCH.format("gradwire.nearest(x, top=1)"), UNDER_WAY)[0] == "KeyboardInterrupt"
-            kernel = manager.provisioner.pid
-            (service,) = children(kernel)
-            assert run("print(gradwire.matmul([2], [3]))")[1].endswith("6.0\n") and children(kernel) == {service}
-            os.kill(kernel, signal.SIGKILL)
-            await_end([service])
+            assert run("print(gradwire.matmul([2], [3]))")[1].endswith("6.0\n")
         finally:
             client.stop_channels()
             manager.shutdown_kernel(now=True)

@@ -49,7 +49,7 @@ def spellings(cluster):
     assert np.matmul(kept, v, out=out) is out
     for found in (out, kept.dot(v), np.matmul(kept, v), np.matmul(v, kept.T), v @ kept.T):
         close(found, a @ v, 1e-12)
-    for call in ((np.dot, kept, v), (operator.matmul, pd.DataFrame(a), kept), (kept.dot, np.ones((3, 3, 3)))):
+    for call in ((operator.matmul, pd.DataFrame(a), kept), (kept.dot, np.ones((3, 3, 3)))):
         raises(gradwire.InputError, "A @ v", *call)
     raises(TypeError, "A @ v", np.multiply, v, kept)
 

@@ -25,6 +25,10 @@ GRADWIRE_API int gradwire_cluster_open(struct gradwire_cluster **out, const char
  * --client-fd`.  It makes the socket blocking and uses a copy, so the caller still closes `fd`. */
 GRADWIRE_API int gradwire_cluster_open_fd(struct gradwire_cluster **out, int fd);
 
+/* 0 once the service has ended, or after gradwire_cluster_disconnect.  A restarted service needs a
+ * new connection, and has none of the handles. */
+GRADWIRE_API int gradwire_cluster_is_connected(const struct gradwire_cluster *cluster);
+
 /* Cancels pending calls and fails later ones.  Memory and futures stay valid. */
 GRADWIRE_API void gradwire_cluster_disconnect(struct gradwire_cluster *cluster);
 

@@ -3,6 +3,7 @@
 #include "service_arrays.h"
 #include "service_cluster.h"
 
+#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -42,6 +43,13 @@ int gradwire_cluster_open_fd(struct gradwire_cluster **out, int fd)
     const int copy = service_copy_socket(fd);
 
     return copy < 0 ? copy : open_on(out, copy, "the socket");
+}
+
+int gradwire_cluster_is_connected(const struct gradwire_cluster *cluster)
+{
+    struct pollfd socket = {.fd = cluster->link.fd};
+
+    return poll(&socket, 1, 0) <= 0; /* a hang-up is always reported */
 }
 
 void gradwire_cluster_disconnect(struct gradwire_cluster *cluster)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "service_arrays.h"
 
-#include "service_buffers.h"
+#include "../error.h"
 
 #include <fcntl.h>
 
@@ -15,7 +15,7 @@ static const struct {
 
 bool array_is_handle(uint64_t number)
 {
-    return number >= BUFFERS_MAX && number < SERVICE_REGIONS;
+    return number >= HANDLE_MIN && number < SERVICE_REGIONS;
 }
 
 int array_check_arithmetic(enum gradwire_dtype dtype)

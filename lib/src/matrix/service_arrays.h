@@ -12,6 +12,8 @@
 
 #define ARRAY_ELEMENTS_MAX 0x1p48
 
+enum { HANDLE_MIN = 512 }; /* the regions below it are shared buffers */
+
 bool array_is_handle(uint64_t number);
 
 /* Accepts the types in which the service computes. */

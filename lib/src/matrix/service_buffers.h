@@ -5,11 +5,12 @@
 /* The memory that a client shares with the matrix service.  Unused buffers are kept for a while,
  * because new pages cost more than a copy.  Calls need the link's mutex. */
 
+#include "service_arrays.h"
 #include "service_link.h"
 
 #include <sys/queue.h>
 
-enum { BUFFERS_MAX = 512 }; /* their indices are their regions */
+enum { BUFFERS_MAX = HANDLE_MIN }; /* their indices are their regions */
 
 enum buffer_owner {
     BUFFER_LIBRARY, /* it stages a call's data, or is unused */

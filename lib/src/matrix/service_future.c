@@ -52,17 +52,7 @@ static void deliver(const struct gradwire_future *future, const struct service_r
             is_partly_filled ? array->len / array->given.count * found->matches : array->len;
         memcpy(array->given.out, future->staging->bytes + array->offset, len);
     }
-    if (future->report) {
-        *future->report = (struct gradwire_report){reply->blocks,          reply->remote_blocks,
-                                                   reply->reissued_blocks, reply->bytes_sent,
-                                                   reply->block_rows,      reply->block_columns};
-    }
-    if (future->found) {
-        *future->found =
-            (struct gradwire_found){found->matches,
-                                    {found->zero_rows[0], found->zero_rows[1]},
-                                    {found->first_zero_row[0], found->first_zero_row[1]}};
-    }
+    reply_deliver(reply, future->report, future->found);
 }
 
 static void on_done(struct service_call *call)

@@ -6,6 +6,7 @@
  * and delivers the results. */
 
 #include "service_arrays.h"
+#include "service_reply.h"
 
 /* An operand or a result.  With neither pointer, the request has its handle or does not use it. */
 struct future_array {

@@ -137,8 +137,6 @@ def combine(
     call: Call, name: str, values: list[Value], weights: ArrayLike | None, out: NDArray[Any] | None
 ) -> Pending[NDArray[Any]]:
     """Requests "add", "sub" or "average"."""
-    if not values:
-        raise InputError("expected at least one array")
     terms = _alignment.align_terms(values, call.fetch)
     shape, dtype = common_shape(*(term.shape for term in terms)), result_dtype(values)
     args = Args(m=1, n=math.prod(shape), k=len(terms))

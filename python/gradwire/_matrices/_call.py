@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""One request to the service: how its operands and results get there, and the wait for its reply."""
+"""One request to the service or to this process: how its operands and results get there, and the wait for its reply."""
 
 import ctypes
 import functools
@@ -15,10 +15,10 @@ from numpy.typing import NDArray
 
 from .. import _memmaps
 from .._binding import DTYPES, PENDING, check
-from .._cluster_binding import Args, Counters, FileArray, Layout, NearestArgs, Operand, api
+from .._cluster_binding import Args, Counters, FileArray, Layout, NearestArgs, Operand, api, local_api
 from .._warnings import warn_caller
 from ..errors import Error, InputError, PeerError
-from ._memory import CachedCopy, Handle, result_array
+from ._memory import CachedCopy, Handle, LocalConnection, result_array
 from .._terminal import ProgressLine
 from ._small_integers import suits_bytes
 from ._values import Value, is_file, result_dtype, sent_dtype, view_of
@@ -64,9 +64,14 @@ def _layout(value: Value) -> Layout:
     return Layout(dtype_code(dtype), len(shape), sizes(*shape), sizes(*steps))
 
 
-def _free_future(_in_use: object, pointer: ctypes.c_void_p) -> None:
-    api().gradwire_future_cancel(pointer)
-    api().gradwire_future_free(pointer)
+def _has_contiguous_rows(value: Value) -> bool:
+    strides = value.merged().strides
+    return len(strides) <= RANK_MAX and strides[-1] == value.dtype.itemsize and min(strides) >= 0
+
+
+def _free_future(library: ctypes.CDLL, _in_use: object, pointer: ctypes.c_void_p) -> None:
+    library.gradwire_future_cancel(pointer)
+    library.gradwire_future_free(pointer)
 
 
 def _fatal_interrupt() -> KeyboardInterrupt | None:
@@ -81,6 +86,8 @@ class Call:
 
     def __init__(self, connection: Handle, distribute: bool | None) -> None:
         self.connection = connection
+        self._is_local = isinstance(connection, LocalConnection)
+        self._api = local_api() if self._is_local else api()
         self.counters = Counters()
         self.shows_progress = False  # in `wait`
         self._name, self._sent_at = "", 0.0
@@ -89,7 +96,7 @@ class Call:
         self._layouts: list[Layout] = []
         self._places: dict[object, Place] = {}
         self._until_sent: list[object] = []
-        self._until_done: list[object] = [connection, self.counters]
+        self._until_done: list[object] = [connection]
         self._copies: list[tuple[NDArray[Any], NDArray[Any]]] = []  # destination and source, after the reply
         self._future: Handle | None = None  # None: the result needs no computing
         self._earlier_interrupt = _fatal_interrupt()
@@ -107,8 +114,8 @@ class Call:
             strides=(ctypes.c_int64 * len(shape))(*stored.strides),
         )
         number = ctypes.c_uint32()
-        self._until_sent.append(Handle(number, api().gradwire_uncache, self.connection))
-        check(api().gradwire_attach_file(self.connection, described, number))
+        self._until_sent.append(Handle(number, self._api.gradwire_uncache, self.connection))
+        check(self._api.gradwire_attach_file(self.connection, described, number), self._api)
         return None, number.value, _dense_layout(dtype)
 
     def _place_file(self, value: Value, *, writes: bool) -> Place | None:
@@ -134,15 +141,19 @@ class Call:
 
     def _contiguous(self, array: NDArray[Any], dtype: np.dtype[Any]) -> NDArray[Any]:
         """A copy goes straight to shared memory, which saves a second one. There are too few buffers for long sums."""
-        needs_copy = array.dtype != dtype or not array.flags.c_contiguous
+        needs_copy = array.dtype != dtype or not array.flags.c_contiguous or not array.flags.aligned
         if not needs_copy or len(self._operands) >= 2 or array.size * dtype.itemsize > _SHARED_COPY_BYTES_MAX:
-            return np.ascontiguousarray(array, dtype)
+            return np.require(array, dtype, ["C", "A"])
         copy = result_array(self.connection, array.shape, dtype)
         copy[...] = array
         return copy
 
     def _place_array(self, value: Value, dtype: np.dtype[Any]) -> Place:
-        has_many_repeats = 0 in value.strides and value.size * dtype.itemsize > _EXPANDED_BYTES_MAX
+        is_large = value.size * dtype.itemsize > _EXPANDED_BYTES_MAX
+        is_readable = value.dtype == dtype and value.array().flags.aligned and _has_contiguous_rows(value)
+        if self._is_local and is_large and is_readable:
+            return value.array().ctypes.data, 0, _layout(value)
+        has_many_repeats = is_large and 0 in value.strides
         array = self._contiguous((value.without_repeats() if has_many_repeats else value).array(), dtype)
         layout = _layout(view_of(array).broadcast_to(value.shape)) if has_many_repeats else _dense_layout(dtype)
         if layout.rank > RANK_MAX:
@@ -156,7 +167,7 @@ class Call:
             return None, source._as_parameter_.value, _layout(value)
         self._until_sent.append(source)
         in_file = is_file(source)
-        if not in_file and value.dtype == dtype and value.array().flags.c_contiguous:
+        if not in_file and value.dtype == dtype and value.array().flags.c_contiguous and source.flags.aligned:
             return source.ctypes.data, 0, _dense_layout(dtype)
         # Both factors of x.T @ x are the same view by now, which is converted and shared once.
         merged = value.merged()
@@ -185,7 +196,7 @@ class Call:
             file = self._place_file(view_of(result).transposed(order or range(result.ndim)), writes=True)
             if file:
                 return file
-        if not result.flags.c_contiguous:
+        if not result.flags.carray:
             result = self.stage(result, result.shape)
         self._until_done.append(result)
         layout = _layout(view_of(result).transposed(order)) if order else _dense_layout(result.dtype)
@@ -199,31 +210,35 @@ class Call:
         args.layouts = (Layout * count)(*self._layouts)
         self._name, self._sent_at = name, time.monotonic()
         pointer = ctypes.c_void_p()
+        if self._is_local:  # It reads the operands where they are.
+            self._until_done += self._until_sent
         # The handle exists before the call, so that Ctrl-C cannot free the result while the request is pending.
-        self._future = Handle(pointer, _free_future, (args, self._until_done))
+        self._future = Handle(pointer, _free_future, self._api, (args, self._until_done))
         try:
-            check(getattr(api(), f"gradwire_{name}")(self.connection, args, pointer))
+            check(getattr(self._api, f"gradwire_{name}")(self.connection, args, pointer), self._api)
         finally:
             self._until_sent.clear()
 
     def cancel(self) -> bool:
         """Asks the service to stop the request. Returns False if none was sent, or if the service is too old."""
-        return self._future is not None and api().gradwire_future_cancel(self._future) == 0
+        return self._future is not None and self._api.gradwire_future_cancel(self._future) == 0
 
     def stop(self) -> None:
         """Cancels the request, and waits until it no longer writes its result."""
         if self.cancel():
-            api().gradwire_future_wait(self._future, STOP_WAIT_MS)
+            self._api.gradwire_future_wait(self._future, STOP_WAIT_MS)
 
     def progress(self) -> float:
-        return float(api().gradwire_future_progress(self._future)) if self._future else 1.0
+        return float(self._api.gradwire_future_progress(self._future)) if self._future else 1.0
 
     def progress_line(self) -> ProgressLine:
         return ProgressLine(self._name, self._sent_at)
 
     def _is_pending(self) -> bool:
         """Waits for a moment."""
-        if not self._future or check(api().gradwire_future_wait(self._future, _SIGNAL_CHECK_MS)) != PENDING:
+        if not self._future:
+            return False
+        if check(self._api.gradwire_future_wait(self._future, _SIGNAL_CHECK_MS), self._api) != PENDING:
             return False
         if _fatal_interrupt() not in (None, self._earlier_interrupt):
             raise KeyboardInterrupt

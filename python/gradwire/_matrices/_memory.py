@@ -35,6 +35,10 @@ class Handle:
         )
 
 
+class LocalConnection(Handle):
+    """Takes the place of a connection to a service, for one call that is computed in this process."""
+
+
 class CachedCopy(Handle):
     """An array that the service keeps. To NumPy's rules it holds floats, whatever it was made from."""
 
@@ -66,6 +70,7 @@ def result_array(connection: Handle, shape: tuple[int, ...], dtype: np.dtype[Any
                 f"a result of {size / 2**30:.1f} GiB does not fit in memory; pass "
                 f"out=np.lib.format.open_memmap(PATH, 'w+', '{dtype}', {shape})"
             )
-        with contextlib.suppress(Error):  # the caller holds all shared allocations, so the result is copied
-            return shared_array(connection, shape, dtype, is_private=True)
+        if not isinstance(connection, LocalConnection):
+            with contextlib.suppress(Error):  # the caller holds all shared allocations, so the result is copied
+                return shared_array(connection, shape, dtype, is_private=True)
     return np.empty(shape, dtype)

@@ -23,7 +23,7 @@ from ..errors import Error, InputError
 from . import _alignment, _frames
 from ._call import Call, Pending
 from ._memory import machine_bytes, result_array
-from ._values import FLOAT64, Value, check_out, sent_dtype, view_of
+from ._values import FLOAT64, Value, check_out, join_batches, sent_dtype, view_of
 
 _METRICS = ("cosine", "dot", "euclidean")
 _INT64 = np.dtype(np.int64)
@@ -51,6 +51,11 @@ class Options(NamedTuple):
     within: float | None
     metric: str | None
     out: Sequence[NDArray[Any]] | None
+
+
+def rows_of(given: Any) -> Any:
+    """Takes the vectors out of a data frame or a list of batches. Returns anything else as it is."""
+    return join_batches(_frames.vectors_of(given))
 
 
 def _matrices(call: Call, a: Value, b: Value | None) -> list[Value]:

@@ -119,9 +119,13 @@ class Value:
         return Value(self.source, self.dtype, tuple(shape) or (1,), tuple(strides) or (self.dtype.itemsize,))
 
 
+def may_be_file(byte_count: int) -> bool:
+    return byte_count >= _FILE_BYTES
+
+
 def is_file(array: NDArray[Any]) -> bool:
     """Whether it is a memmap that is worth passing to the service as a file."""
-    return array.nbytes >= _FILE_BYTES and _memmaps.is_mapped(array)
+    return may_be_file(array.nbytes) and _memmaps.is_mapped(array)
 
 
 def _swap(items: tuple[Any, ...]) -> tuple[Any, ...]:

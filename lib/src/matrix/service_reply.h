@@ -1,0 +1,17 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef LIB_SRC_SERVICE_REPLY_H
+#define LIB_SRC_SERVICE_REPLY_H
+
+/* Translates a reply of the service for the application. */
+
+#include <cluster/proto/service.h>
+#include <gradwire/cluster.h>
+
+/* A gradwire_status.  A failure becomes the thread's latest error. */
+int reply_status(const struct service_reply *reply);
+
+/* For a call that has succeeded.  Either pointer may be NULL. */
+void reply_deliver(const struct service_reply *reply, struct gradwire_report *report,
+                   struct gradwire_found *found);
+
+#endif

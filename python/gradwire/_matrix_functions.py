@@ -1,0 +1,49 @@
+# SPDX-License-Identifier: MIT
+"""`gradwire.matmul`, `gradwire.average` and `gradwire.nearest`, which compute in the caller's process."""
+
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from numpy.typing import ArrayLike, NDArray
+
+from ._matrices._averages import list_copies
+from ._matrices._in_process import InProcess
+from ._matrices._nearest import Options
+
+_in_process = InProcess()
+
+
+def matmul(a: ArrayLike, b: ArrayLike, *, out: NDArray[Any] | None = None) -> NDArray[Any]:
+    """Returns a @ b, for vectors, matrices or stacks of matrices. They and `out` may be memmaps larger than memory.
+
+    This is `Cluster.matmul` in the caller's process, on as many threads as its limits allow. The bits do not depend on
+    those. Long calls show their progress. For more machines, use `Cluster.start`.
+    """
+    return _in_process.matmul(a, b, out)
+
+
+def average(arrays: Iterable[Any], weights: ArrayLike | None = None, *, out: NDArray[Any] | None = None) -> Any:
+    """Returns the weighted mean of up to 256 arrays of one shape, or of as many models.
+
+    A model is a list or a dictionary of arrays or tensors, such as a `state_dict`, and the mean has the same form.
+    This is `Cluster.average`, which has the details, in the caller's process.
+    """
+    return _in_process.average(list_copies(arrays), weights, out)
+
+
+def nearest(
+    a: ArrayLike,
+    b: ArrayLike | None = None,
+    *,
+    top: int | None = None,
+    within: float | None = None,
+    metric: str | None = None,
+    out: Sequence[NDArray[Any]] | None = None,
+) -> Any:
+    """Finds the rows of `b` that best match each row of `a`, exactly. Without `b`, it searches the other rows of `a`.
+
+    With `top`, it returns the `indices` and `scores` of that many matches for each row. With `within`, it returns a
+    SciPy CSR matrix of all pairs at least that similar, or at most that distant. `metric` is "cosine" (the default),
+    "dot" or "euclidean". This is `Cluster.nearest`, which has the details, in the caller's process.
+    """
+    return _in_process.nearest(a, b, Options(top, within, metric, out))

@@ -1,0 +1,257 @@
+# SPDX-License-Identifier: MIT
+"""gradwire.matmul, gradwire.average and gradwire.nearest, which compute in the caller's process."""
+
+import ctypes
+import itertools
+import multiprocessing
+import os
+import resource
+import signal
+import subprocess
+import sys
+import threading
+import time
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import numpy as np
+from service import Service, e2e, main
+
+# isort: split
+import gradwire
+
+expect = unittest.TestCase()
+rng = np.random.default_rng(1)
+same = np.testing.assert_array_equal
+
+
+def integers(shape, dtype="f4"):
+    """Their sums are exact in any order."""
+    return rng.integers(-9, 10, shape).astype(dtype)
+
+
+def has_children():
+    return any(path.read_text() for path in Path("/proc/self/task").glob("*/children"))
+
+
+def thread_count():
+    return len(os.listdir("/proc/self/task"))
+
+
+def thin_shapes():
+    """Every kernel, with its edges, in each orientation. The test runs once for each instruction set."""
+    sides, depths = (1, 2, 3, 5, 8, 9, 17, 33, 70, 131, 530), (1, 7, 37, 270, 1100)
+    for dtype, m, n in itertools.product(("f4", "f8"), sides, sides):
+        for orders in itertools.product("CF", repeat=2):
+            k = rng.choice(depths)
+            a, b = integers((m, k), dtype), integers((k, n), dtype)
+            same(gradwire.matmul(a.copy(orders[0]), b.copy(orders[1])), a @ b, f"{m} {n} {k} {orders}")
+        same(gradwire.matmul(b.T, b), b.T @ b)
+    for left, right in (
+        ((40000,), (40000,)),
+        ((3, 20000), (20000, 2)),
+        ((500, 3, 3), (500, 3, 3)),
+        ((9, 40), (7, 40, 1)),
+    ):
+        a, b = integers(left), integers(right)
+        same(gradwire.matmul(a, b), a @ b)
+    a, b = np.ones((20, 21), "f4"), np.ones((21, 3), "f4")
+    a[4, 0], a[7] = np.inf, 1e-42
+    same(gradwire.matmul(a, b), a @ b, "an infinity stays in its row, and denormals are kept")
+
+
+def bits_of_the_command():
+    shapes = ((64, 64, 64), (1300, 1, 1500), (1, 1300, 1500), (600, 40, 1100), (30, 30, 40000), (1030, 700, 600))
+    with e2e.Place(1, 1) as place, gradwire.Cluster.start(threads=3) as three, gradwire.Cluster.start(threads=1) as one:
+        for number, (m, n, k) in enumerate(shapes):
+            a, b = rng.standard_normal((m, k), "f4"), rng.standard_normal((k, n), "f4")
+            paths = [place.path / f"{name}{number}.npy" for name in "abc"]
+            np.save(paths[0], a)
+            np.save(paths[1], b)
+            e2e.finish(place.coordinator("matmul", *paths[:2], "-o", paths[2], "--standalone", 2))
+            wider = np.zeros((m, k + 3), "f4")
+            wider[:, :k] = a
+            for left in (a, wider[:, :k], np.load(paths[0], mmap_mode="r")):
+                for multiply in (gradwire.matmul, one.matmul, three.matmul):
+                    same(multiply(left, b), np.load(paths[2]), f"{m} {n} {k}")
+
+
+def few_rows():
+    """A third of the rows is too few for that kernel, and goes through the filter."""
+    for metric, dtype, (n, k, top) in itertools.product(
+        ("cosine", "dot", "euclidean"), ("f4", "f8"), ((16, 8, 1), (5, 53, 5), (40, 17, 3))
+    ):
+        a, b = rng.standard_normal((150, k)).astype(dtype), rng.standard_normal((n, k)).astype(dtype)
+        b[3], a[9] = b[1], b[1]
+        found = gradwire.nearest(a, b, top=top, metric=metric)
+        filtered = [gradwire.nearest(part, b, top=top, metric=metric) for part in np.split(a, 3)]
+        same(found.indices, np.concatenate([part.indices for part in filtered]))
+        same(found.scores, np.concatenate([part.scores for part in filtered]))
+    a, b = integers((9000, 4)), integers((16, 4))
+    distances = np.sqrt(((a[:, None].astype("f8") - b) ** 2).sum(axis=2))
+    found = gradwire.nearest(a, b, top=2, metric="euclidean")
+    same(found.indices, np.argsort(distances, kind="stable")[:, :2])
+    same(found.scores, np.sort(distances)[:, :2])
+    near = gradwire.nearest(a, b, top=2, within=6, metric="euclidean")
+    same(near.indices, np.where(found.scores <= 6, found.indices, -1))
+    a[77, 2] = np.nan
+    expect.assertRaisesRegex(gradwire.InputError, r"a\[77, 2\] is nan", gradwire.nearest, a, b, top=1, metric="dot")
+
+
+def no_copy_and_no_process():
+    gradwire.matmul([1.0], [1.0])
+    a, x = np.ones((4096, 8192), "f4"), np.ones(8192, "f4")
+    before_kib = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+    assert (gradwire.matmul(a, x) == 8192).all()
+    assert (gradwire.matmul(a[:, :8000], x[:8000]) == 8000).all()
+    assert (gradwire.average(a.reshape(64, -1)) == 1).all()
+    assert (gradwire.nearest(a.reshape(-1, 128), a[:2, :128], top=1).indices == 0).all()
+    grown = (resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before_kib) << 10
+    assert grown < a.nbytes / 3, grown
+    assert not has_children()
+    unaligned = np.ones(4 * 12 + 1, "u1")[1:].view("f4").reshape(3, 4)
+    unaligned[...] = integers((3, 4))
+    same(gradwire.matmul(unaligned, unaligned.T), unaligned @ unaligned.T)
+    same(gradwire.average([unaligned, unaligned]), unaligned)
+
+
+def other_blas_is_left_alone():
+    """The system's OpenBLAS is loaded first and globally, as by conda's PyTorch."""
+    os.environ["OPENBLAS_NUM_THREADS"] = "2"
+    theirs = ctypes.CDLL("libopenblas.so.0", os.RTLD_GLOBAL)
+    theirs.openblas_set_num_threads(2)
+    a = integers((600, 600))
+    same(gradwire.matmul(a, a.T.copy().T), a @ a)
+    assert theirs.openblas_get_num_threads() == 2
+    assert subprocess.check_output(["printenv", "OPENBLAS_NUM_THREADS"]) == b"2\n"
+
+
+def check_product(factor):
+    """It does not call NumPy's BLAS, whose locks a fork in a different thread would copy."""
+    a = np.full((600, 600), factor, "f4")
+    assert (gradwire.matmul(a, a + 1) == 600 * factor * (factor + 1)).all()
+
+
+def threads_and_forks():
+    before = thread_count()
+    os.environ["OMP_NUM_THREADS"] = "1"
+    check_product(1)
+    assert thread_count() == before
+    del os.environ["OMP_NUM_THREADS"]
+    check_product(1)
+    assert thread_count() > before or len(os.sched_getaffinity(0)) == 1
+    with ThreadPoolExecutor(4) as threads:
+        busy = threads.map(check_product, range(24))
+        for _ in range(3):
+            with multiprocessing.get_context("fork").Pool(2) as pool:
+                pool.map_async(check_product, range(4)).get(e2e.PATIENCE)
+        list(busy)
+
+
+def ctrl_c():
+    """The thread that sends it runs only because the call has released the GIL."""
+
+    def interrupt_when_busy(start):
+        e2e.wait_until(lambda: time.process_time() > start + 0.2, "the call computes")
+        os.kill(os.getpid(), signal.SIGINT)
+
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    endless = np.broadcast_to(np.ones(2048, "f4"), (1 << 30, 2048))
+    rows = rng.random((600_000, 32), "f4")
+    for call in (lambda: gradwire.matmul(endless.T, endless), lambda: gradwire.nearest(rows, top=1)):
+        thread = threading.Thread(target=interrupt_when_busy, args=[time.process_time()])
+        thread.start()
+        expect.assertRaises(KeyboardInterrupt, call)
+        thread.join()
+        check_product(2)
+
+
+def whole_models():
+    def new_model():
+        layers = [rng.standard_normal((8, 4), "f4").T, (rng.standard_normal(4, "f4"), rng.standard_normal(3))]
+        return {"layers": layers, "steps": rng.integers(0, 9, 2), "empty": np.ones((0, 2), "f4")}
+
+    def entries(model):
+        return [model["layers"][0], *model["layers"][1], model["steps"], model["empty"]]
+
+    models, weights = [new_model() for _ in range(3)], [1, 2, 3]
+    models[1] = dict(reversed(models[1].items()))
+    local = gradwire.average(models, weights)
+    assert list(local) == list(models[0]) and type(local["layers"][1]) is tuple
+    for mean, *terms in zip(*map(entries, [local, *models]), strict=True):
+        expected = sum(weight * term.astype("f8") for weight, term in zip(weights, terms, strict=True)) / 6
+        np.testing.assert_allclose(mean, expected, rtol=1e-6)
+        assert mean.dtype == ("f4" if terms[0].dtype == "f4" else "f8")
+    with e2e.Place(1, 1) as place:
+        service = Service(place, "--standalone", 1)
+        with gradwire.Cluster(service.socket, distribute=True) as cluster:
+            for remote in (cluster.average_async(models, weights).result(), cluster.average(models, weights)):
+                for mean, expected in zip(entries(remote), entries(local), strict=True):
+                    same(mean, expected, strict=True)
+            assert cluster.last_report.remote_blocks == 1 and cluster.last_report.block_columns == 8 * 4 + 4
+            for average in (gradwire.average, cluster.average):
+                for copies, text in (
+                    ([np.ones(10), np.ones((10, 1))], r"shape \(10, 1\) in operand 1"),
+                    ([[np.ones(10)], [np.ones((10, 1))]], r"entry \[0\] has the shape \(10, 1\) in model 1"),
+                    ([{"w": 1.0}, {"v": 1.0}], r"entry \['w'\] is missing in model 1"),
+                    ([{"w": "text"}] * 2, r"entry \['w'\]: expected real"),
+                    (models[0], "not one dict"),
+                    ([], "at least one"),
+                ):
+                    expect.assertRaisesRegex(gradwire.InputError, text, average, copies)
+                expect.assertRaisesRegex(gradwire.InputError, "other than 0", average, models, [1, 1, -2])
+                expect.assertRaisesRegex(gradwire.InputError, "out is for", average, models, out=np.ones(3))
+        service.stop()
+
+
+def numpy_functions_and_restarts():
+    a, x, stack = integers((30, 20)), integers(20), integers((2, 3, 4))
+    with e2e.Place(1, 1) as place:
+        service = Service(place, "--standalone", 0)
+        with gradwire.Cluster(service.socket) as cluster:
+            kept = cluster.cache(a)
+            for product in (np.dot(kept, x), kept.dot(x), np.dot(x, np.transpose(kept)), np.dot(x, kept.transpose())):
+                same(product, a @ x)
+            same(np.dot(kept, x, out=np.empty(30, "f4")), a @ x)
+            assert np.shape(kept) == a.shape
+            for axes in (None, (1, 0, -1)):
+                same(cluster.add(np.transpose(cluster.cache(stack), axes), 0), np.transpose(stack, axes))
+            expect.assertRaisesRegex(gradwire.InputError, "cannot transpose", np.transpose, kept, (0, 0))
+
+            service.stop()
+            expect.assertRaisesRegex(gradwire.PeerError, "cannot connect", cluster.matmul, a, x)
+            service = Service(place, "--standalone", 0)
+            with expect.assertWarnsRegex(
+                RuntimeWarning, r"restarted.*gone: Cached\(shape=\(30, 20\), dtype=float32\);"
+            ):
+                same(cluster.matmul(a, x), a @ x)
+            fresh = cluster.cache(2 * a)  # It gets the number that the lost one had.
+            expect.assertRaisesRegex(gradwire.PeerError, r"Cached\(shape=\(30, 20\).* is gone", np.dot, kept, x)
+            kept.release()
+            same(fresh @ x, 2 * a @ x)
+        expect.assertRaisesRegex(gradwire.PeerError, "closed", cluster.matmul, a, x)
+        service.stop()
+
+
+def thin_shapes_with_each_kernel():
+    flags = Path("/proc/cpuinfo").read_text().split()
+    kernels = [kernel for kernel, flag in (("Haswell", "avx2"), ("SkylakeX", "avx512vl")) if flag in flags]
+    for kernel in kernels or [""]:
+        variables = os.environ | {"OPENBLAS_CORETYPE": kernel, "OMP_NUM_THREADS": "1"}
+        subprocess.run([sys.executable, "-B", __file__, "thin_shapes"], env=variables, check=True)
+
+
+if __name__ == "__main__":
+    main(
+        thin_shapes,
+        thin_shapes_with_each_kernel,
+        bits_of_the_command,
+        few_rows,
+        no_copy_and_no_process,
+        other_blas_is_left_alone,
+        threads_and_forks,
+        ctrl_c,
+        whole_models,
+        numpy_functions_and_restarts,
+    )
