@@ -16,7 +16,7 @@ from .errors import InputError, PeerError
 
 _TIMEOUT_S = 30 * 60  # as in libgradwire
 # No launcher watches the machines of `gradwire run`, and one that has lost power looks like an outage.
-_DEAD_MS = 60_000
+_DEAD_MS = 30_000
 
 
 class Options(NamedTuple):

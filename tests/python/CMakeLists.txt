@@ -21,6 +21,8 @@ gradwire_script_test(NAME python_group_ranks LABELS python e2e TIMEOUT 180
   COMMAND ${with_package} python3 tests/python/test_group_ranks.py RunTest LauncherTest)
 gradwire_script_test(NAME python_group_rank_faults LABELS python e2e long TIMEOUT 400
   COMMAND ${with_package} python3 tests/python/test_group_ranks.py FaultTest)
+gradwire_script_test(NAME python_numpy_example LABELS python e2e netns long TIMEOUT 600
+  COMMAND ${with_package} python3 tests/python/test_numpy_example.py)
 gradwire_script_test(NAME python_clean LABELS python e2e TIMEOUT 180
   COMMAND ${with_package} python3 tests/python/test_clean.py)
 gradwire_script_test(NAME python_zone_variable LABELS python e2e TIMEOUT 180
