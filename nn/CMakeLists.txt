@@ -226,6 +226,8 @@ elseif(GRADWIRE_SANITIZE)
 endif()
 if(CMAKE_C_COMPILER_ID STREQUAL "GNU") # on AArch64 early scheduling spills a tile's sums
   list(APPEND NN_LOOPS -fno-schedule-insns)
+  # gcc would compute the vectors of approx.h one after the other.
+  set_source_files_properties(src/kernels/kernels.c PROPERTIES COMPILE_OPTIONS -fno-tree-ter)
 endif()
 set_source_files_properties(src/blas/weighted_sum.c PROPERTIES COMPILE_OPTIONS "${NN_LOOPS}")
 function(nn_loops file isa)

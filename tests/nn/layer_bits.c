@@ -15,7 +15,7 @@
 
 #define COUNT(array) (sizeof(array) / sizeof *(array))
 
-enum { SAMPLES_MAX = 70, THREADS = 3, CLASSES_MAX = 2100 };
+enum { SAMPLES_MAX = 136, THREADS = 3, CLASSES_MAX = 2100 };
 
 static const size_t leaves[] = {1, 2, 3, 4, 5, 8, 17, 32, SAMPLES_MAX};
 
@@ -24,26 +24,27 @@ static const struct example {
     const char *input, *layers;
     uint64_t hash;
 } examples[] = {
-    {"[1101]", "{'dropout':0.3}", 0x101a7bc6e3933b21},
-    {"[37]", "{'dropout':0.9},{'dropout':0.01}", 0x4cda3f920d02391b},
-    {"[83]", "'gelu','layer_norm','tanh','layer_norm','silu'", 0x4dcc300539e1ab7c},
-    {"[3,9,11]", "'layer_norm','sigmoid','batch_norm','leaky_relu'", 0xe1b67ad1df0474e3},
-    {"[2100]", "'softmax','batch_norm'", 0x8dd1086d9977d863},
+    {"[1101]", "{'dropout':0.3}", 0x7669b58cc54bea24},
+    {"[37]", "{'dropout':0.9},{'dropout':0.01}", 0x4db8992469244c1a},
+    {"[83]", "'gelu','layer_norm','tanh','layer_norm','silu'", 0x3c3b313d558ab5da},
+    {"[3,9,11]", "'layer_norm','sigmoid','batch_norm','leaky_relu'", 0x59db1b27e4735141},
+    {"[2100]", "'softmax','batch_norm'", 0x610bea95b78170a9},
     {"[3]", "'softmax',{'normalize':{'mean':[0.1,0.2,0.3],'deviation':[0.7,1.3,0.2]}}",
-     0xe85679f7a4d1a6a3},
+     0x5404ae5324b324ad},
     {"[19,3,3]", "{'tanh':true,'name':'a'},'batch_norm',{'add':'a'},'relu',{'add':'a'},'tanh'",
-     0x462e4fb7739d6a1d},
-    {"[19,9,8]", "'relu',{'max_pool':3,'stride':2,'pad':1}", 0x2e44e3d2301aac5b},
+     0x2dfd125224587089},
+    {"[19,9,8]", "'relu',{'max_pool':3,'stride':2,'pad':1}", 0xb3b2ce34d132abdc},
     {"[9,7,13]", "'silu',{'max_pool':2},{'max_pool':[2,3],'stride':1,'pad':[0,1]}",
-     0xcc751066c5b87b82},
+     0xee5b1aa9f4fdbaa0},
     {"[10,6,9]", "{'avg_pool':3,'stride':1,'pad':1},{'avg_pool':2,'stride':[1,3],'pad':1}",
-     0x0e6d0383b560666d},
-    {"[17,5,2]", "{'avg_pool':5,'stride':1,'pad':2},'global_pool'", 0xf63a24d4e7f6adf5},
+     0x083e81655316b9e8},
+    {"[18,8,6]", "'gelu',{'max_pool':2},{'avg_pool':[2,3]}", 0xa334eaa78789e939},
+    {"[17,5,2]", "{'avg_pool':5,'stride':1,'pad':2},'global_pool'", 0xb61b248e15016a74},
 };
 
 /* By enum nn_loss_kind. */
-static const uint64_t loss_hashes[NN_LOSSES] = {0x6fec22309af672d6, 0xd3e61b2aeb5af5dc,
-                                                0xfdf217b333a8308b, 0xd3f660d778de2268};
+static const uint64_t loss_hashes[NN_LOSSES] = {0x94c4065ee7cc5371, 0xc018d6675c5ddcda,
+                                                0x35f946c3a5be15fa, 0xd2d7bc20487d3771};
 
 static void fold(uint64_t *hash, const void *bytes, size_t len)
 {

@@ -11,7 +11,7 @@
  */
 #include "lanes.h"
 
-enum { WAYS = 4 };
+enum { WAYS = VEC == 16 ? 8 : 4 };
 
 #define EACH_WAY                                                                                   \
     UNROLL                                                                                         \

@@ -46,7 +46,9 @@ HOT void each_strip(struct columns c, strip_fn *fn, const void *job)
 
         for (; i + VEC <= c.samples; i += VEC)
             fn(job, (struct strip){row, end, 1, i, c.stride, VEC, false});
-        if (i < c.samples)
+        if (VEC == 16 && c.samples - i == VEC / 2) /* a usual leaf of large images */
+            fn(job, (struct strip){row, end, 1, i, c.stride, VEC / 2, false});
+        else if (i < c.samples)
             fn(job, (struct strip){row, end, 1, i, c.stride, c.samples - i, false});
     }
 }

@@ -6,7 +6,7 @@
  * after class. */
 #include "nn/nn.h"
 
-enum { LOSS_SAMPLES_MAX = 64 };
+enum { LOSS_SAMPLES_MAX = 128 };
 
 /* Some samples of a leaf.  Each matrix is (classes, count), and its rows are `stride` apart. */
 struct outputs {

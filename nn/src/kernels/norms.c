@@ -3,6 +3,7 @@
 #include "norms.h"
 
 #include "columns.h"
+#include "tiles.h"
 
 /* ---------- sums along rows ---------- */
 
@@ -73,14 +74,6 @@ INLINE vec distance_of(const struct centered *job, struct piece piece)
     return vec_select(vec_places() < (int32_t)piece.len, distance, vec_all(0.0f));
 }
 
-HOT void add_values(const void *arg, struct piece piece, vec *sum, vec *unused)
-{
-    const struct centered *job = arg;
-
-    (void)unused;
-    *sum += load_piece(job->channels.x, job->channels.len, piece);
-}
-
 HOT void add_squares(const void *job, struct piece piece, vec *sum, vec *unused)
 {
     const vec distance = distance_of(job, piece);
@@ -93,7 +86,7 @@ static void statistics(struct channels channels, float *mean, float *variance)
 {
     const struct centered job = {.channels = channels, .mean = mean};
 
-    sum_rows_by(&job, channels.count, channels.len, add_values, mean, NULL);
+    sum_rows(mean, channels.x, channels.count, channels.len);
     for (size_t c = 0; c < channels.count; c++)
         mean[c] /= (float)channels.len;
     sum_rows_by(&job, channels.count, channels.len, add_squares, variance, NULL);

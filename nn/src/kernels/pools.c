@@ -14,6 +14,7 @@ struct window {
     size_t row, col;       /* strides of the input */
     int32_t place, places; /* the first tap's number in the whole window; taps in a row of that */
     float share;           /* of each tap in a mean */
+    bool tiles;            /* every input is in exactly one window */
 };
 
 /* Does `count` samples, at most VEC. */
@@ -52,7 +53,8 @@ INLINE bool is_square(struct window w, size_t side)
 
 INLINE struct window as_square(struct window w, size_t side)
 {
-    return (struct window){w.output, w.input, side, side, w.row, w.col, 0, (int32_t)side, w.share};
+    return (struct window){w.output, w.input, side,          side,    w.row,
+                           w.col,    0,       (int32_t)side, w.share, w.tiles};
 }
 
 HOT void walk_row(const struct pooling *job, const struct nn_layer *l, struct window row,
@@ -81,6 +83,13 @@ HOT void walk_row(const struct pooling *job, const struct nn_layer *l, struct wi
     }
 }
 
+INLINE bool tiles_axis(const struct nn_layer *l, int axis, size_t size)
+{
+    const bool abuts = l->stride[axis] == l->kernel[axis] || l->kernel[axis] == size;
+
+    return abuts && l->pad[axis] == 0 && size % l->kernel[axis] == 0;
+}
+
 HOT void walk(const struct pooling *given, window_fn *fn, bool is_backward)
 {
     const struct pooling job = *given;
@@ -88,12 +97,13 @@ HOT void walk(const struct pooling *given, window_fn *fn, bool is_backward)
     struct window w = {.row = job.in.width * job.count,
                        .col = job.count,
                        .places = (int32_t)l->kernel[1],
-                       .share = (float)(1.0 / ((double)l->kernel[0] * l->kernel[1]))};
+                       .share = (float)(1.0 / ((double)l->kernel[0] * l->kernel[1])),
+                       .tiles = tiles_axis(l, 0, job.in.height) && tiles_axis(l, 1, job.in.width)};
 
     for (size_t c = 0; c < job.in.channels; c++) {
         const size_t top = c * job.in.height;
 
-        if (is_backward)
+        if (is_backward && !w.tiles)
             memset(job.to + top * w.row, 0, job.in.height * w.row * sizeof *job.to);
         for (size_t i = 0; i < job.out.height; i++) {
             const struct range y = clip(l, 0, i, job.in.height);
@@ -107,13 +117,13 @@ HOT void walk(const struct pooling *given, window_fn *fn, bool is_backward)
     }
 }
 
-INLINE void add_to(float *to, vec value, size_t count)
+INLINE void add_to(float *to, vec value, size_t count, bool is_first)
 {
-    vec_store_part(to, vec_load_part(to, count) + value, count);
+    vec_store_part(to, (is_first ? vec_all(0.0f) : vec_load_part(to, count)) + value, count);
 }
 
 /* The first of equals stays; a NaN beats all. */
-HOT void take_largest(const struct pooling *job, struct window w, size_t count)
+INLINE void find_largest(const struct pooling *job, struct window w, size_t count, bool chooses)
 {
     vec best = vec_all(-INFINITY), chosen = vec_all(0.0f), first = vec_all((float)w.place);
 
@@ -129,8 +139,18 @@ HOT void take_largest(const struct pooling *job, struct window w, size_t count)
         }
     }
     vec_store_part(job->to + w.output, best, count);
-    if (job->chosen != NULL)
+    if (chooses)
         vec_store_part(job->chosen + w.output, chosen, count);
+}
+
+HOT void take_largest(const struct pooling *job, struct window w, size_t count)
+{
+    find_largest(job, w, count, false);
+}
+
+HOT void choose_largest(const struct pooling *job, struct window w, size_t count)
+{
+    find_largest(job, w, count, true);
 }
 
 HOT void give_back(const struct pooling *job, struct window w, size_t count)
@@ -144,7 +164,7 @@ HOT void give_back(const struct pooling *job, struct window w, size_t count)
         vec place = first;
 
         for (size_t j = 0; j < w.cols; j++, place += 1.0f)
-            add_to(dx + j * w.col, vec_select(place == chosen, dy, vec_all(0.0f)), count);
+            add_to(dx + j * w.col, vec_select(place == chosen, dy, vec_all(0.0f)), count, w.tiles);
     }
 }
 
@@ -166,16 +186,18 @@ HOT void share_back(const struct pooling *job, struct window w, size_t count)
 
     for (size_t i = 0; i < w.rows; i++) {
         for (size_t j = 0; j < w.cols; j++)
-            add_to(job->to + w.input + i * w.row + j * w.col, part, count);
+            add_to(job->to + w.input + i * w.row + j * w.col, part, count, w.tiles);
     }
 }
 
 static void forward(const struct pooling *job)
 {
-    if (job->layer->kind == NN_MAX_POOL)
+    if (job->layer->kind != NN_MAX_POOL)
+        walk(job, add_shares, false);
+    else if (job->chosen == NULL)
         walk(job, take_largest, false);
     else
-        walk(job, add_shares, false);
+        walk(job, choose_largest, false);
 }
 
 static void backward(const struct pooling *job)

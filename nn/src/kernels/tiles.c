@@ -31,12 +31,19 @@ INLINE void add_run(vec total[PARTS], const float *a, size_t len)
 
 static void sums(const struct dots *job)
 {
-    for (size_t i = 0; i < job->rows; i++) {
-        vec total[PARTS] = {{0}};
+    vec rows[VEC] = {{0}};
 
-        for (size_t run = 0; run < job->runs; run++)
-            add_run(total, job->a + i * job->a_row + run * job->a_run, job->len);
-        job->y[i] = lanes_sum(total);
+    for (size_t top = 0; top < job->rows; top += VEC) {
+        const size_t count = vec_count(job->rows, top);
+
+        for (size_t i = 0; i < count; i++) {
+            vec total[PARTS] = {{0}};
+
+            for (size_t run = 0; run < job->runs; run++)
+                add_run(total, job->a + (top + i) * job->a_row + run * job->a_run, job->len);
+            rows[i] = parts_sum(total);
+        }
+        vec_store_first(job->y + top, vec_sums(rows), count);
     }
 }
 
@@ -46,21 +53,27 @@ static void sums(const struct dots *job)
 struct spot {
     size_t x, y, count;
     size_t height, width;
+    const int32_t *windows; /* of a lone sample, where each element's window begins; or NULL */
 };
+
+INLINE vec load_tap(const float *x, struct spot spot)
+{
+    if (spot.windows == NULL)
+        return vec_load_first(x, spot.count);
+    return vec_gather(x, spot.windows, (spot.count - 1) * spot.width + 1);
+}
 
 INLINE void pool_spot(const struct pool *job, struct spot spot)
 {
-    vec best = vec_load_first(job->x + spot.x, spot.count), place = vec_all(0.0f);
+    vec best = load_tap(job->x + spot.x, spot), place = vec_all(0.0f);
 
     for (size_t i = 0; i < spot.height; i++) {
         for (size_t j = i == 0; j < spot.width; j++) {
-            const vec value =
-                vec_load_first(job->x + spot.x + i * job->x_row + j * job->count, spot.count);
-            /* NOLINTNEXTLINE(misc-redundant-expression): true for a NaN */
-            const vec_mask higher = (value > best) | (value != value);
+            const vec value = load_tap(job->x + spot.x + i * job->x_row + j * job->count, spot);
 
-            best = vec_select(higher, value, best);
-            place = vec_select(higher, vec_all((float)(int)(i * spot.width + j)), place);
+            place =
+                vec_select_larger(value, best, vec_all((float)(int)(i * spot.width + j)), place);
+            best = vec_select_larger(value, best, value, best);
         }
     }
     vec_store_first(job->y + spot.y, best, spot.count);
@@ -89,8 +102,10 @@ INLINE void each_spot(const struct pool job, size_t height, size_t width, bool w
             for (size_t sample = 0; sample < job.count; sample += VEC) {
                 const struct spot spot = {channel * job.x_channel + at * width + sample,
                                           channel * job.y_channel + at + sample,
-                                          whole ? VEC : vec_count(job.count, sample), height,
-                                          width};
+                                          whole ? VEC : vec_count(job.count, sample),
+                                          height,
+                                          width,
+                                          NULL};
 
                 if (forward)
                     pool_spot(&job, spot);
@@ -101,9 +116,52 @@ INLINE void each_spot(const struct pool job, size_t height, size_t width, bool w
     }
 }
 
+/* A lone sample has its vectors along the row. */
+static void pool_lone(const struct pool job)
+{
+    for (size_t first = 0; first < job.pixels; first += VEC) {
+        const size_t count = vec_count(job.pixels, first);
+        int32_t windows[VEC];
+
+        for (size_t k = 0; k < VEC; k++)
+            windows[k] = k < count ? (int32_t)(k * job.width) : 0;
+        for (size_t c = 0; c < job.channels; c++) {
+            pool_spot(&job, (struct spot){c * job.x_channel + first * job.width,
+                                          c * job.y_channel + first, count, job.height, job.width,
+                                          windows});
+        }
+    }
+}
+
+/* Writes up to a vector of columns of x, from `first` on. */
+static void unpool_lone(const struct pool *job, size_t first, size_t count)
+{
+    const size_t pixel = first / job->width, span = (first + count - 1) / job->width + 1 - pixel;
+    int32_t pixels[VEC] = {0};
+    vec cols = {0};
+
+    for (size_t k = 0; k < count; k++) {
+        pixels[k] = (int32_t)((first + k) / job->width - pixel);
+        cols[k] = (float)(int)((first + k) % job->width);
+    }
+    for (size_t c = 0; c < job->channels; c++) {
+        const vec y = vec_gather(job->y + c * job->y_channel + pixel, pixels, span);
+        const vec place = vec_gather(job->place + c * job->y_channel + pixel, pixels, span);
+
+        for (size_t i = 0; i < job->height; i++) {
+            const vec_mask is_chosen = place == cols + (float)(int)(i * job->width);
+
+            vec_store_first(job->x + c * job->x_channel + i * job->x_row + first,
+                            vec_select(is_chosen, y, vec_all(0.0f)), count);
+        }
+    }
+}
+
 static void pool(const struct pool *job)
 {
-    if (job->height != 2 || job->width != 2)
+    if (job->count == 1)
+        pool_lone(*job);
+    else if (job->height != 2 || job->width != 2)
         each_spot(*job, job->height, job->width, false, true);
     else if (job->count % VEC != 0)
         each_spot(*job, 2, 2, false, true);
@@ -113,10 +171,16 @@ static void pool(const struct pool *job)
 
 static void unpool(const struct pool *job)
 {
-    if (job->height == 2 && job->width == 2 && job->count % VEC == 0)
+    const size_t cols = job->pixels * job->width;
+
+    if (job->count == 1) {
+        for (size_t first = 0; first < cols; first += VEC)
+            unpool_lone(job, first, vec_count(cols, first));
+    } else if (job->height == 2 && job->width == 2 && job->count % VEC == 0) {
         each_spot(*job, 2, 2, true, false);
-    else
+    } else {
         each_spot(*job, job->height, job->width, false, false);
+    }
 }
 
 /* ---------- copies ---------- */

@@ -12,6 +12,8 @@
 #include "../kernels/tiles.h"
 #include "split.h"
 
+enum { LONE_CHANNELS = 2 * POOL_CHANNELS }; /* fill the widest vector with one sample */
+
 struct job {
     const struct op_pass *pass;
     bool is_backward;
@@ -33,7 +35,7 @@ static size_t max_keep(const struct node *node, const struct tail *tail, size_t 
 /* A last leaf may have few samples, however many the others have. */
 static size_t workspace(const struct node *node, const struct tail *tail, size_t count)
 {
-    const size_t lanes = size_min(count, POOL_FEW_SAMPLES) * POOL_CHANNELS;
+    const size_t lanes = size_max(size_min(count, POOL_FEW_SAMPLES) * POOL_CHANNELS, LONE_CHANNELS);
 
     (void)tail;
     return whole_lines(pixels_of(node->in) * lanes) + whole_lines(pixels_of(node->out) * lanes);
@@ -97,7 +99,8 @@ static void pool_items(const void *arg, struct part part)
 static void run(const struct op_pass *pass, bool is_backward)
 {
     const struct nn_shape in = pass->node->in;
-    const struct job job = {pass, is_backward, pass->count <= POOL_FEW_SAMPLES ? POOL_CHANNELS : 1};
+    const size_t few = pass->count == 1 ? LONE_CHANNELS : POOL_CHANNELS;
+    const struct job job = {pass, is_backward, pass->count <= POOL_FEW_SAMPLES ? few : 1};
 
     split(pass, div_ceil(in.channels, job.unit), shape_size(in) * pass->count * COST_OF_VALUE,
           pool_items, &job);
