@@ -7,12 +7,13 @@
  * computes one gradient, for a cache simulator.
  *
  * `train` and `infer` time the last step but one, with and without the backward pass, and `loss`
- * times the loss with its gradient.  They print the seconds of a call in the fastest round.
+ * times the loss with its gradient.  `window` times a pool behind a convolution as inference runs
+ * it.  They print the seconds of a call in the fastest round.
  */
 #define _POSIX_C_SOURCE 200809L
 
 #include "nn/parallel.h"
-#include "nn/src/model/model.h"
+#include "nn/src/inference/pass.h"
 #include "nn/src/ops/loss.h"
 
 #include <stdio.h>
@@ -119,41 +120,87 @@ static void time_rounds(const struct nn_model *model, size_t samples, bool optim
     }
 }
 
-static void time_calls(const struct nn_model *model, size_t samples, const char *mode)
+struct call {
+    const struct nn_model *model;
+    const struct op *op;
+    struct infer_pass pass;
+    struct loss_input loss;
+};
+
+static void call_op(const struct call *call)
 {
-    static const uint32_t labels[SAMPLES_MAX];
-    const bool is_loss = strcmp(mode, "loss") == 0;
-    const size_t idx = model->plan.count - (is_loss ? 1 : 2);
-    const struct op *op = model->plan.steps[idx].op;
-    struct op_pass pass = pass_of(model, idx, samples);
-    const struct loss_input input = {
-        .output = pass.y,
-        .labels = labels,
-        .targets = model->graph.loss.kind == NN_CROSS_ENTROPY ? NULL : pass.dy,
-        .count = samples,
-        .classes = model->outputs,
-        .delta = filled(model->outputs * samples)};
+    call->op->forward(&call->pass.op);
+    if (call->pass.op.training)
+        call->op->backward(&call->pass.op);
+}
+
+static void call_loss(const struct call *call)
+{
     struct nn_result result;
+
+    loss_gradient(&call->model->graph.loss, &call->loss, &result);
+}
+
+static void call_window(const struct call *call)
+{
+    infer_window(&call->pass);
+}
+
+static void time_calls(const struct call *call, void (*fn)(const struct call *))
+{
     double least = 1e9;
 
-    pass.training = strcmp(mode, "train") == 0;
     for (size_t round = 0, calls = 1; round < ROUNDS; round++) {
         const double start = cpu_seconds();
 
-        for (size_t i = 0; i < calls; i++) {
-            if (is_loss)
-                loss_gradient(&model->graph.loss, &input, &result);
-            else
-                op->forward(&pass);
-            if (pass.training)
-                op->backward(&pass);
-        }
+        for (size_t i = 0; i < calls; i++)
+            fn(call);
         const double seconds = (cpu_seconds() - start) / (double)calls;
 
         least = seconds < least ? seconds : least;
         calls = 1 + (size_t)(round_seconds / least);
     }
     printf("%g\n", least);
+}
+
+static void time_op(const struct nn_model *model, size_t samples, bool trains)
+{
+    const size_t idx = model->plan.count - 2;
+    struct call call = {.op = model->plan.steps[idx].op, .pass.op = pass_of(model, idx, samples)};
+
+    call.pass.op.training = trains;
+    time_calls(&call, call_op);
+}
+
+static void time_loss(const struct nn_model *model, size_t samples)
+{
+    static const uint32_t labels[SAMPLES_MAX];
+    const size_t floats = model->outputs * samples;
+    const struct loss_input loss = {
+        .output = filled(floats),
+        .labels = labels,
+        .targets = model->graph.loss.kind == NN_CROSS_ENTROPY ? NULL : filled(floats),
+        .count = samples,
+        .classes = model->outputs,
+        .delta = filled(floats)};
+
+    time_calls(&(struct call){.model = model, .loss = loss}, call_loss);
+}
+
+static void time_window(const struct nn_model *model, size_t samples)
+{
+    struct infer_plan plan;
+
+    if (infer_plan_open(&plan, model) < 0)
+        abort();
+    const struct infer_step *step = &plan.steps[plan.step_count - 2];
+    const struct value *x = &plan.values[step->x[0]].layout, *y = &plan.values[step->y].layout;
+    const struct op_pass op = {
+        .count = samples, .x = {filled(x->sample * samples)}, .y = filled(y->sample * samples)};
+
+    assert(step->method == INFER_WINDOW);
+    time_calls(&(struct call){.pass = {.op = op, .step = step, .x = {x}, .y = y}}, call_window);
+    infer_plan_close(&plan);
 }
 
 static int run_leaf(const struct nn_model *model, size_t samples)
@@ -186,7 +233,11 @@ int main(int argc, char **argv)
         return run_leaf(model, samples);
     if (strcmp(argv[1], "layer") == 0 || strcmp(argv[1], "optimizer") == 0)
         time_rounds(model, samples, strcmp(argv[1], "optimizer") == 0);
+    else if (strcmp(argv[1], "loss") == 0)
+        time_loss(model, samples);
+    else if (strcmp(argv[1], "window") == 0)
+        time_window(model, samples);
     else
-        time_calls(model, samples, argv[1]);
+        time_op(model, samples, strcmp(argv[1], "train") == 0);
     return 0;
 }

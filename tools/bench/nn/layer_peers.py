@@ -6,6 +6,7 @@
 layout, and PyTorch in the faster of its two. A time is that of the fastest of 15 rounds. The peers' times include
 their Python call, which is most of a small layer's. Keep the machine idle. It needs PyTorch, onnx and ONNX Runtime.
 """
+
 import argparse
 import ctypes
 import io
@@ -70,8 +71,10 @@ LAYERS = {
     "softmax": Layer(["softmax"], lambda _: nn.Softmax(1), VECTORS),
     "dropout": Layer([{"dropout": 0.2}], lambda _: nn.Dropout(0.2), EITHER),
     "batch_norm": Layer(
-        ["batch_norm"], lambda shape: (nn.BatchNorm1d if len(shape) == 1 else nn.BatchNorm2d)(shape[0]),
-        [(2, 128), (32, 128), (32, 10000), *IMAGES[2:]]),
+        ["batch_norm"],
+        lambda shape: (nn.BatchNorm1d if len(shape) == 1 else nn.BatchNorm2d)(shape[0]),
+        [(2, 128), (32, 128), (32, 10000), *IMAGES[2:]],
+    ),
     "layer_norm": Layer(["layer_norm"], lambda shape: nn.LayerNorm(list(shape)), VECTORS + IMAGES[2:]),
     "max_pool_2": Layer([{"max_pool": 2}], lambda _: nn.MaxPool2d(2), IMAGES),
     "max_pool_3": Layer([{"max_pool": 3, "stride": 2, "pad": 1}], lambda _: nn.MaxPool2d(3, 2, 1), IMAGES),
@@ -143,7 +146,12 @@ def layer_row(name: str, mode: str, shape: Shape) -> tables.Row:
     peers = {"PyTorch": min(torch_seconds(module, inputs_of(module, shape, each), mode == "train") for each in layouts)}
     if mode == "infer":
         peers["ONNX Runtime"] = onnxruntime_seconds(module, inputs_of(module, shape, torch.contiguous_format))
-    return row_of(name, mode, shape, our_seconds(mode, shape, [*layer.layers, {"dense": 1}]), peers)
+    layers = [*layer.layers, {"dense": 1}]
+    if mode == "infer" and "pool" in name:  # inference has loops of its own for the output of a convolution
+        return row_of(
+            name, mode, shape, our_seconds("window", shape, [{"conv": shape[1], "kernel": 1}, *layers]), peers
+        )
+    return row_of(name, mode, shape, our_seconds(mode, shape, layers), peers)
 
 
 def loss_row(name: str, shape: Shape) -> tables.Row:
