@@ -87,10 +87,19 @@ void model_memory_release(struct model_memory *memory, size_t len)
     unlock_and_wake(memory);
 }
 
-size_t model_memory_spare(struct model_memory *memory)
+size_t model_memory_unreserved(struct model_memory *memory)
 {
     pthread_mutex_lock(&memory->mutex);
-    const size_t len = left_beside(memory, memory->workspace_len);
+    const size_t len = left_beside(memory, 0);
+
+    pthread_mutex_unlock(&memory->mutex);
+    return len;
+}
+
+size_t model_memory_workspace_len(struct model_memory *memory)
+{
+    pthread_mutex_lock(&memory->mutex);
+    const size_t len = memory->workspace_len;
 
     pthread_mutex_unlock(&memory->mutex);
     return len;

@@ -52,8 +52,9 @@ void model_memory_set_limit(struct model_memory *memory, size_t limit);
 bool model_memory_reserve(struct model_memory *memory, size_t len, size_t workspace_len);
 void model_memory_release(struct model_memory *memory, size_t len);
 
-/* The most that could be reserved now. */
-size_t model_memory_spare(struct model_memory *memory);
+/* What the reservations leave now, and what they must leave. */
+size_t model_memory_unreserved(struct model_memory *memory);
+size_t model_memory_workspace_len(struct model_memory *memory);
 
 /* With `waits`, it waits until the workspace fits or is the only one.  NULL: it does not fit and
  * `waits` is false, or the heap is exhausted. */

@@ -19,7 +19,11 @@
 #include <poll.h>
 #include <sys/socket.h>
 
-enum { DEFAULT_QUEUE = 128, QUEUE_MAX = 256 };
+enum {
+    DEFAULT_QUEUE = 128,
+    QUEUE_MAX = 256,
+    MODELS_LEN_MIN = 16 << 20 /* in a small container, this comes out of the budget's reserve */
+};
 
 static const char default_socket[] = "gradwire.sock", default_http[] = "127.0.0.1:8000";
 static const uint64_t drain_ns = UINT64_C(60000000000);
@@ -134,16 +138,33 @@ static void on_turn(void *context, struct dispatcher *dispatcher, uint64_t now_n
         lifecycle_fail(life, EXIT_STOPPED, "stopped before all requests were answered");
 }
 
-static int open_interfaces(struct server *server, const struct args *args, uint32_t threads,
-                           char why[SETUP_WHY_MAX])
+static size_t memory_for_models(const struct budget *budget)
+{
+    return budget->heap_len > MODELS_LEN_MIN ? budget->heap_len : MODELS_LEN_MIN;
+}
+
+static size_t memory_of_local_node(const struct args *args)
+{
+    const struct machine_limits machine = args_machine(args);
+    const struct budget node =
+        budget_for(&machine, &(struct demand){.threads = 1, .calls_blas = true});
+
+    return machine.local_nodes > 0 ? memory_for_models(&node) : SIZE_MAX;
+}
+
+static int open_interfaces(struct server *server, const struct args *args,
+                           const struct budget *budget, char why[SETUP_WHY_MAX])
 {
     const enum operation_where where = given.distribute ? OPERATION_NODES : OPERATION_AUTO;
+    const uint32_t threads = budget->threads;
     const struct unix_listener_config socket = listener_config(server);
     const struct http_config http = {
         args->http ? args->http : default_http,
         args->http_token_file,
         {{inference_routes, &server->models, false}, {dashboard_routes, &server->dashboard, true}},
-        TENSORS_BODY_MAX};
+        TENSORS_BODY_MAX,
+        models_http_budget(&server->models),
+        command_warn};
 
     server->dashboard.board = monitor_board(server->monitor);
     server->matrices = (struct matrix_service){.loop = server->loop,
@@ -155,8 +176,12 @@ static int open_interfaces(struct server *server, const struct args *args, uint3
                                                              : SERVICE_DISKS_FILES;
     if (args->pool)
         server->matrices.local_cost_max = threads * pool_local_cost_max;
-    server->models = (struct models){
-        .loop = server->loop, .where = where, .threads = threads, .queue_max = given.queue};
+    server->models = (struct models){.loop = server->loop,
+                                     .where = where,
+                                     .threads = threads,
+                                     .queue_max = given.queue,
+                                     .memory_len = memory_for_models(budget),
+                                     .node_len = memory_of_local_node(args)};
     int code = models_open(&server->models, given.models, given.models_count, args->json, why);
     if (code == 0 && (args->http || given.models_count > 0))
         code = http_open(&server->http, &http, why, SETUP_WHY_MAX);
@@ -187,6 +212,8 @@ static int serve(const struct args *args, struct standalone *nodes, char why[SET
         budget_explain(&config.budget, why, SETUP_WHY_MAX);
         return EXIT_NOT_STARTED;
     }
+    if (config.runs_models)
+        models_prepare_heap(&config.budget);
     progress_init(&server.progress, args->json, 0, 0);
     int code =
         monitor_open_service(&server.monitor, args->out, config.budget.threads, why, SETUP_WHY_MAX);
@@ -194,7 +221,7 @@ static int serve(const struct args *args, struct standalone *nodes, char why[SET
     if (code == 0)
         code = dispatch_loop_open(&server.loop, &config, why, SETUP_WHY_MAX);
     if (code == 0)
-        code = open_interfaces(&server, args, config.budget.threads, why);
+        code = open_interfaces(&server, args, &config.budget, why);
     if (code == 0)
         code = dispatch_loop_listen(server.loop, why, SETUP_WHY_MAX);
     if (code == 0) {

@@ -10,6 +10,8 @@
 
 enum { NOTE_HEADERS_MAX = 4096 }; /* bytes; servers and proxies limit the size of headers */
 
+static const char too_large_value[] = "a value is outside the float32 range after preprocessing";
+
 /* One inference request on its way. */
 struct exchange {
     struct http_request *http;
@@ -100,9 +102,13 @@ static void on_load(void *models, struct http_request *http)
     struct served_model *model = find_model(models, http);
     char why[SETUP_WHY_MAX];
 
-    if (model && models_load(models, model, why) != 0)
-        http_fail(http, HTTP_BAD_REQUEST, "%s", why);
-    else if (model)
+    if (!model)
+        return;
+    const int code = models_load(models, model, why);
+
+    if (code != 0)
+        http_fail(http, code == EXIT_USAGE ? HTTP_BAD_REQUEST : HTTP_UNAVAILABLE, "%s", why);
+    else
         on_metadata(models, http);
 }
 
@@ -221,23 +227,85 @@ static bool respond(struct exchange *exchange)
     return true;
 }
 
+/* Reserves the inputs of as many samples at a time as fit.  0: not even one does. */
+static size_t reserve_slice(struct exchange *exchange)
+{
+    const struct block *block = &exchange->version->batcher.block;
+    const size_t sample_len = (block->k + block->n) * sizeof(float);
+    size_t count = exchange->batch.count;
+
+    for (; count > 1; count = (count + 1) / 2) {
+        const size_t copies =
+            count <= INFERENCE_BATCH ? 2 : 1; /* a batch may join it with others */
+
+        if (http_reserve(exchange->http, copies * count * sample_len) == HTTP_OK)
+            return count;
+    }
+    return infer_reserve(&exchange->request, 2 * sample_len) ? 1 : 0;
+}
+
+/* Fills the outputs, or the error of the batch.  `buffer` is (slice, inputs). */
+static void run_slices(struct exchange *exchange, float *buffer, size_t slice)
+{
+    struct model_version *version = exchange->version;
+    struct batch_request *whole = &exchange->batch;
+    const struct nn_dataset *data = exchange->request.data;
+    const struct nn_normalize normalize =
+        setup_normalize(&version->loaded.setup, nn_dataset_element(data));
+
+    for (size_t first = 0; first < whole->count && !whole->error; first += slice) {
+        struct batch_request part = {.outputs = whole->outputs + first * version->batcher.block.n,
+                                     .count = whole->count - first < slice ? whole->count - first
+                                                                           : slice};
+
+        part.samples = nn_dataset_rows(data, &normalize, first, part.count, buffer);
+        assert(part.samples); /* only a file can change */
+        if (!nn_all_finite(part.samples, part.count * version->batcher.block.k)) {
+            whole->error = too_large_value;
+            return;
+        }
+        batcher_run(&version->batcher, &part);
+        whole->error = part.error;
+        whole->on_nodes |= part.on_nodes;
+        whole->batch_size =
+            part.batch_size > whole->batch_size ? part.batch_size : whole->batch_size;
+    }
+}
+
+static bool run_model(struct exchange *exchange)
+{
+    struct infer_request *request = &exchange->request;
+    const size_t slice = reserve_slice(exchange);
+
+    if (slice == 0)
+        return false;
+    float *buffer = malloc(slice * exchange->version->batcher.block.k * sizeof *buffer);
+
+    if (!buffer)
+        return infer_no_memory(request);
+    run_slices(exchange, buffer, slice);
+    free(buffer);
+    const char *error = exchange->batch.error;
+
+    return !error ||
+           infer_fail(request, error == too_large_value ? HTTP_BAD_REQUEST : HTTP_UNAVAILABLE, "%s",
+                      error);
+}
+
 static bool compute(struct exchange *exchange)
 {
     struct model_version *version = exchange->version;
+    struct infer_request *request = &exchange->request;
     struct batch_request *batch = &exchange->batch;
-    float *samples = model_inputs_read(&version->loaded.setup, &exchange->request, exchange->notes);
 
-    if (!samples)
+    if (!infer_reserve(request, batch->count * version->output_len) ||
+        !model_inputs_load(&version->loaded.setup, request, exchange->notes))
         return false;
-    batch->samples = samples;
     batch->outputs = malloc((batch->count * version->batcher.block.n + 1) * sizeof(float));
-    batch->error = batch->outputs ? NULL : "not enough memory for the outputs";
-    if (batch->outputs && batch->count > 0)
-        batcher_run(&version->batcher, batch);
-    free(samples);
-    const bool ok = batch->error
-                        ? infer_fail(&exchange->request, HTTP_UNAVAILABLE, "%s", batch->error)
-                        : respond(exchange);
+    if (!batch->outputs)
+        return infer_no_memory(request);
+    const bool ok = (batch->count == 0 || run_model(exchange)) && respond(exchange);
+
     free(batch->outputs);
     return ok;
 }
@@ -257,12 +325,7 @@ static bool infer(struct models *models, struct exchange *exchange)
         return infer_fail(request, HTTP_TOO_LARGE,
                           "%s%zu samples; the maximum for this model is %zu",
                           request->is_file ? "at least " : "", request->samples, body.samples_max);
-    models->values += values;
-    const bool fits = models->values <= INFER_ALL_VALUES_MAX || values <= INFER_SMALL_VALUES;
-    const bool ok = fits ? compute(exchange)
-                         : infer_fail(request, HTTP_TOO_MANY, "too many large requests at once");
-    models->values -= values;
-    return ok;
+    return compute(exchange);
 }
 
 static void on_infer(void *context, struct http_request *http)
@@ -273,7 +336,8 @@ static void on_infer(void *context, struct http_request *http)
 
     if (!model)
         return;
-    struct exchange exchange = {http, model->name, models_acquire(models, model), .notes = &notes};
+    struct exchange exchange = {http, model->name, models_acquire(models, model),
+                                .request.http = http, .notes = &notes};
     notes.count = 0;
     nn_thread_init();
     if (++model->queued > models->queue_max)

@@ -6,11 +6,7 @@
 
 #include <coordinator/listen/http.h>
 
-enum {
-    INFER_VALUES_MAX = 1 << 24, /* inputs and outputs of one request, after encoding */
-    INFER_ALL_VALUES_MAX = 1 << 26,
-    INFER_SMALL_VALUES = 1 << 18 /* such a request is exempt from the limit on all */
-};
+enum { INFER_VALUES_MAX = 1 << 24 }; /* inputs and outputs of one request, after encoding */
 
 extern const struct http_route inference_routes[];
 

@@ -9,6 +9,10 @@
 #include <math.h>
 #include <stdlib.h>
 
+/* A tensor's text is in a buffer that grows, and in the loader's copies and names.  Each cell also
+ * becomes a few floats. */
+enum { TEXT_COPIES = 4, CELL_BYTES = 16 };
+
 enum { NPY_HEADER = 256, NPY_PREFIX = 10, NUMBER_MAX = 32, NAMES_SHOWN = 5, NAMES_TEXT_MAX = 256 };
 
 json_t *model_inputs_describe(const struct setup *setup)
@@ -32,18 +36,19 @@ json_t *model_inputs_describe(const struct setup *setup)
     return inputs;
 }
 
-static void write_npy(FILE *out, const struct tensor *tensor)
+static void format_npy_header(char out[NPY_HEADER + 1], const struct tensor *tensor)
 {
     static const uint8_t prefix[NPY_PREFIX] = {
         0x93, 'N', 'U', 'M', 'P', 'Y', 1, 0, NPY_HEADER - NPY_PREFIX};
+    char fields[NPY_HEADER - NPY_PREFIX];
 
-    fwrite(prefix, 1, sizeof prefix, out);
-    int len = fprintf(out, "{'descr': '%c%c%zu', 'fortran_order': False, 'shape': (",
-                      tensor->type->item == 1 ? '|' : '<', tensor->type->kind, tensor->type->item);
+    text_format(fields, sizeof fields, "{'descr': '%c%c%zu', 'fortran_order': False, 'shape': (",
+                tensor->type->item == 1 ? '|' : '<', tensor->type->kind, tensor->type->item);
     for (size_t i = 0; i < tensor->rank; i++)
-        len += fprintf(out, "%zu, ", tensor->shape[i]);
-    fprintf(out, "%-*s\n", NPY_HEADER - NPY_PREFIX - len - 1, ")}");
-    fwrite(tensor->bytes, 1, tensor->len, out);
+        text_append(fields, sizeof fields, "%zu, ", tensor->shape[i]);
+    text_append(fields, sizeof fields, ")}");
+    memcpy(out, prefix, sizeof prefix);
+    text_format(out + NPY_PREFIX, sizeof fields + 1, "%-*s", (int)sizeof fields, fields);
 }
 
 /* With the fewest digits that keep the value, because a number may name a category. */
@@ -226,65 +231,93 @@ static bool check_empty_array(const struct setup *setup, struct infer_request *r
                       nn_model_inputs(setup->model));
 }
 
-static bool load(const struct setup *setup, struct infer_request *request, struct nn_notes *notes)
+static bool parse(const struct setup *setup, struct infer_request *request,
+                  struct nn_contents contents, struct nn_notes *notes)
 {
-    struct nn_contents contents = {.format = is_array(setup, request) ? NN_ARRAYS : NN_TABLE,
-                                   .name = "inputs"};
     struct nn_data_options options = loaded_model_options(setup);
-    struct nn_data data = {.samples = NULL};
+    struct nn_data data;
     struct nn_error error;
-    char *bytes = NULL;
 
-    if (request->samples == 0 && contents.format == NN_ARRAYS)
-        return check_empty_array(setup, request);
-    FILE *out = open_memstream(&bytes, &contents.len);
-    if (out && contents.format == NN_ARRAYS)
-        write_npy(out, &request->inputs[0]);
-    bool ok = out && (contents.format == NN_ARRAYS || write_csv(out, setup, request));
-    if (!out || fclose(out) != 0)
-        ok = infer_no_memory(request);
-    contents.bytes = bytes;
+    contents.name = "inputs";
+    contents.is_read_by_rows = true;
     options.csv = (struct nn_csv){
         has_header(setup) ? NN_HEADER_YES : NN_HEADER_NO, ',', '.', "UTF-8", 0, options.csv.missing,
         .is_unchecked = options.csv.is_unchecked};
-    if (ok && request->samples > 0 &&
-        nn_data_parse(&data, setup->schema, &contents, &options, notes, &error) < 0) {
-        ok = infer_fail(request, HTTP_BAD_REQUEST, "%s", error.text);
+    const int err = nn_data_parse(&data, setup->schema, &contents, &options, notes, &error);
+
+    if (err == NN_ENOMEM)
+        return infer_no_memory(request);
+    if (err < 0) {
+        infer_fail(request, HTTP_BAD_REQUEST, "%s", error.text);
         if (contents.format == NN_ARRAYS && model_inputs_has_columns(setup))
             blame_unknown_name(setup, request);
+        return false;
     }
-    free(bytes);
     request->data = data.samples;
+    return nn_dataset_count(data.samples) == request->samples ||
+           infer_fail(request, HTTP_BAD_REQUEST, "a sample has no values at all");
+}
+
+/* The loader leaves FP32 and UINT8 where they are, unless they stand for the columns of a table. */
+static bool load_array(const struct setup *setup, struct infer_request *request,
+                       struct nn_notes *notes)
+{
+    const struct tensor *tensor = &request->inputs[0];
+    const bool is_native =
+        strcmp(tensor->type->name, "FP32") == 0 || strcmp(tensor->type->name, "UINT8") == 0;
+    const size_t copied = is_native && !model_inputs_has_columns(setup) ? 0 : tensor->count;
+    /* A view for transposing and standardizing, and a label for each sample. */
+    const size_t beside_len =
+        3 * sizeof(double) * nn_model_inputs(setup->model) + sizeof(uint32_t) * request->samples;
+    char header[NPY_HEADER + 1];
+
+    if (request->samples == 0)
+        return check_empty_array(setup, request);
+    format_npy_header(header, tensor);
+    const struct nn_contents contents = {.format = NN_ARRAYS,
+                                         .bytes = header,
+                                         .len = NPY_HEADER,
+                                         .elements = tensor->bytes,
+                                         .elements_len = tensor->len};
+
+    return infer_reserve(request, copied * sizeof(float) + beside_len) &&
+           parse(setup, request, contents, notes);
+}
+
+static size_t columns_len(const struct setup *setup, const struct infer_request *request)
+{
+    size_t len = request->samples * nn_model_inputs(setup->model) * sizeof(float);
+
+    for (const struct tensor *at = request->inputs; at < request->inputs + request->count; at++) {
+        const size_t text_len = at->type->kind == 'S' ? 2 * at->len : NUMBER_MAX * at->count;
+
+        len += TEXT_COPIES * text_len + CELL_BYTES * at->count;
+    }
+    return len;
+}
+
+static bool load_columns(const struct setup *setup, struct infer_request *request,
+                         struct nn_notes *notes)
+{
+    struct nn_contents contents = {.format = NN_TABLE};
+    char *bytes = NULL;
+
+    if (!infer_reserve(request, columns_len(setup, request)))
+        return false;
+    FILE *out = open_memstream(&bytes, &contents.len);
+    bool ok = out && write_csv(out, setup, request);
+
+    if (!out || fclose(out) != 0)
+        ok = infer_no_memory(request);
+    contents.bytes = bytes;
+    ok = ok && (request->samples == 0 || parse(setup, request, contents, notes));
+    free(bytes);
     return ok;
 }
 
-static bool gather(const struct setup *setup, struct infer_request *request, float *samples)
+bool model_inputs_load(const struct setup *setup, struct infer_request *request,
+                       struct nn_notes *notes)
 {
-    const struct nn_dataset *data = request->data;
-    const struct nn_normalize normalize = setup_normalize(setup, nn_dataset_element(data));
-    const size_t width = nn_model_inputs(setup->model);
-
-    if (nn_dataset_count(data) != request->samples)
-        return infer_fail(request, HTTP_BAD_REQUEST, "a sample has no values at all");
-    for (uint64_t id = 0; id < request->samples; id++) {
-        if (nn_dataset_gather(data, &normalize, &id, 1, samples + id * width, NULL) < 0)
-            return infer_fail(request, HTTP_INTERNAL, "the model's data.normalize is not finite");
-    }
-    return true;
-}
-
-float *model_inputs_read(const struct setup *setup, struct infer_request *request,
-                         struct nn_notes *notes)
-{
-    if (!request->is_file && !load(setup, request, notes))
-        return NULL;
-    float *samples =
-        malloc((request->samples * nn_model_inputs(setup->model) + 1) * sizeof *samples);
-    const bool ok =
-        samples ? !request->data || gather(setup, request, samples) : infer_no_memory(request);
-    nn_dataset_free(request->data);
-    request->data = NULL;
-    if (!ok)
-        free(samples);
-    return ok ? samples : NULL;
+    return request->is_file ||
+           (is_array(setup, request) ? load_array : load_columns)(setup, request, notes);
 }

@@ -16,9 +16,9 @@ json_t *model_inputs_describe(const struct setup *setup);
 /* Was the model trained on a table? */
 bool model_inputs_has_columns(const struct setup *setup);
 
-/* Returns (request->samples, model inputs) for free(), or NULL with the request's failure.  Loads
- * the tensors, unless the request is a file. */
-float *model_inputs_read(const struct setup *setup, struct infer_request *request,
-                         struct nn_notes *notes);
+/* Loads the tensors into request->data, unless the request is a file or has no samples.  That
+ * borrows them and the setup.  false: see the request. */
+bool model_inputs_load(const struct setup *setup, struct infer_request *request,
+                       struct nn_notes *notes);
 
 #endif

@@ -2,11 +2,16 @@
 #include <coordinator/inference/model_outputs.h>
 
 #include <coordinator/inference/prediction.h>
+#include <coordinator/store/float_text.h>
 
 #include <stdlib.h>
 #include <string.h>
 
-enum { OUTPUTS_MAX = 2 };
+enum {
+    OUTPUTS_MAX = 2,
+    NUMBER_BYTES = 16, /* of a float as text */
+    REPLY_COPIES = 3   /* while a buffer doubles */
+};
 
 struct output {
     const char *name, *datatype;
@@ -60,12 +65,34 @@ json_t *model_outputs_describe(const struct setup *setup)
     return list;
 }
 
+size_t model_outputs_sample_len(const struct setup *setup)
+{
+    size_t longest_name = 0;
+
+    for (size_t i = 0; nn_schema_class(setup->schema, i); i++) {
+        const size_t len = strlen(nn_schema_class(setup->schema, i));
+
+        longest_name = len > longest_name ? len : longest_name;
+    }
+    const size_t text_len = NUMBER_BYTES * prediction_columns(setup) + 2 * longest_name;
+
+    return nn_model_outputs(setup->model) * sizeof(float) + REPLY_COPIES * text_len;
+}
+
 static void write_integer(const struct writer *writer, uint64_t value)
 {
     if (writer->binary)
         fwrite(&value, sizeof value, 1, writer->binary);
     else
         json_write_uint(writer->json, NULL, value);
+}
+
+static void write_float(struct json_writer *json, float value)
+{
+    char text[FLOAT_TEXT_MAX + 1];
+
+    text[float_text(value, text)] = '\0';
+    json_write_encoded(json, NULL, text);
 }
 
 static void write_class(const struct writer *writer, const char *name, size_t idx)
@@ -93,7 +120,7 @@ static void write_sample(const struct writer *writer, const struct setup *setup,
         if (writer->binary)
             fwrite(scores, sizeof *scores, output->width, writer->binary);
         for (size_t i = 0; !writer->binary && i < output->width; i++)
-            json_write_real(writer->json, NULL, (double)scores[i], 9);
+            write_float(writer->json, scores[i]);
         break;
     case OUTPUT_CLASS_NAME:
         write_class(writer, nn_schema_class(setup->schema, best), best);

@@ -12,6 +12,9 @@
 /* The "outputs" of the model's metadata. */
 json_t *model_outputs_describe(const struct setup *setup);
 
+/* The most bytes that a sample's outputs and their part of the reply take. */
+size_t model_outputs_sample_len(const struct setup *setup);
+
 /* Converts `outputs`, which is (samples, model outputs), to the units of the training data.  Here
  * and below, false means: see the request. */
 bool model_outputs_restore(const struct setup *setup, struct infer_request *request,

@@ -7,6 +7,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* For a byte of a table: its copies, its cells as floats, and the names of its categories. */
+enum { TABLE_BYTES_EACH = 20 };
+
 static bool has_type(const struct http_request *http, const char *type)
 {
     const char *given = http_header(http, "Content-Type");
@@ -44,11 +47,48 @@ static bool lists_inputs(const char *at, const char *end)
     return false;
 }
 
+/* At least as many as a table has, except for the one beyond the limit. */
+static size_t count_rows(const struct request_body *body, const struct nn_contents *contents)
+{
+    const char *text = contents->bytes;
+    size_t rows = 1;
+
+    for (size_t i = 0; i < contents->len; i++)
+        rows += contents->is_json ? text[i] == '{' : text[i] == '\n' || text[i] == '\r';
+    return rows < body->samples_max ? rows : body->samples_max;
+}
+
+struct decoding {
+    struct infer_request *request;
+    size_t len; /* that is reserved only while it lasts */
+};
+
+static bool reserve_for_decoding(size_t len, void *arg)
+{
+    struct decoding *decoding = arg;
+    const bool fits = infer_reserve(decoding->request, len);
+
+    decoding->len += fits ? len : 0;
+    return fits;
+}
+
+static bool reserve_samples(const struct request_body *body, struct infer_request *request,
+                            const struct nn_contents *contents)
+{
+    const size_t sample_len = nn_model_inputs(body->setup->model) * sizeof(float);
+
+    if (contents->format != NN_TABLE)
+        return infer_reserve(request, contents->len + 2 * sample_len);
+    return infer_reserve(request, TABLE_BYTES_EACH * contents->len +
+                                      count_rows(body, contents) * sample_len);
+}
+
 static bool load_file(const struct request_body *body, struct infer_request *request,
                       struct nn_contents contents)
 {
     struct nn_data_options options = loaded_model_options(body->setup);
     struct nn_data data = {.samples = NULL};
+    struct decoding decoding = {request, 0};
     struct nn_error error;
 
     if (contents.format == NN_TABLE && contents.len > TENSORS_JSON_MAX)
@@ -57,11 +97,19 @@ static bool load_file(const struct request_body *body, struct infer_request *req
     contents.name = "body";
     contents.limit = body->samples_max + 1;
     contents.may_be_empty = model_inputs_has_columns(body->setup); /* else any line is a header */
+    contents.is_read_by_rows = true;
+    options.images.may_allocate = reserve_for_decoding;
+    options.images.arg = &decoding;
+    if (!reserve_samples(body, request, &contents))
+        return false;
     while (sem_wait(&body->models->decoders) < 0)
         continue;
     const int err =
         nn_data_parse(&data, body->setup->schema, &contents, &options, body->notes, &error);
     sem_post(&body->models->decoders);
+    http_release(request->http, decoding.len);
+    if (request->status != 0)
+        return false;
     if (err == NN_ENOMEM)
         return infer_no_memory(request);
     if (err < 0 && err != NN_EMISSING)
@@ -95,9 +143,8 @@ bool request_body_decode(const struct request_body *body, struct infer_request *
     }
     if (!is_json(body->http, bytes, len))
         return load_file(body, request, contents);
-    if (infer_request_decode(request, bytes, len, len))
-        return true;
     contents.is_json = true;
-    return has_columns && request->status == HTTP_BAD_REQUEST && len > 0 &&
-           !lists_inputs(bytes, bytes + len) && load_file(body, request, contents);
+    if (has_columns && len > 0 && !lists_inputs(bytes, bytes + len))
+        return load_file(body, request, contents);
+    return infer_request_decode(request, bytes, len, len);
 }

@@ -2,23 +2,25 @@
 #include <coordinator/inference/tensors.h>
 
 #include <cluster/util/bytes.h>
+#include <coordinator/inference/json_data.h>
 
 #include <inttypes.h>
 #include <math.h>
-#include <pthread.h>
 #include <stdarg.h>
 #include <stdlib.h>
 
-enum { SMALL_JSON = 128 << 10, ALLOWED_MAX = 96 };
+enum {
+    TREE_BYTES_EACH = 80, /* for a byte of JSON, which is reached by a list of empty objects */
+    ALLOWED_MAX = 96
+};
+
+static_assert(TENSORS_JSON_MAX < 10000000, "as json_data_cut requires");
 
 static const struct datatype datatypes[] = {
     {"FP32", 'f', 4},   {"FP64", 'f', 8},  {"FP16", 'f', 2},   {"BOOL", 'b', 1},
     {"BYTES", 'S', 4},  {"UINT8", 'u', 1}, {"UINT16", 'u', 2}, {"UINT32", 'u', 4},
     {"UINT64", 'u', 8}, {"INT8", 'i', 1},  {"INT16", 'i', 2},  {"INT32", 'i', 4},
     {"INT64", 'i', 8}};
-
-/* A parsed tree takes many times the memory of its text, so large ones exist one at a time. */
-static pthread_mutex_t large_json = PTHREAD_MUTEX_INITIALIZER;
 
 bool infer_fail(struct infer_request *request, enum http_status status, const char *format, ...)
 {
@@ -36,20 +38,11 @@ bool infer_no_memory(struct infer_request *request)
     return infer_fail(request, HTTP_UNAVAILABLE, "not enough memory for the request");
 }
 
-static bool is_too_deep(const char *text, size_t len)
+bool infer_reserve(struct infer_request *request, size_t len)
 {
-    bool quoted = false;
-    int depth = 0;
+    const enum http_status status = http_reserve(request->http, len);
 
-    for (size_t i = 0; i < len && depth <= TENSORS_DEPTH_MAX; i++) {
-        if (text[i] == '\\')
-            i++;
-        else if (text[i] == '"')
-            quoted = !quoted;
-        else if (!quoted)
-            depth += (text[i] == '[' || text[i] == '{') - (text[i] == ']' || text[i] == '}');
-    }
-    return depth > TENSORS_DEPTH_MAX;
+    return status == HTTP_OK || infer_fail(request, status, "%s", http_refusal(status));
 }
 
 static int value_bits(const struct datatype *type)
@@ -57,61 +50,105 @@ static int value_bits(const struct datatype *type)
     return type->kind == 'b' ? 1 : 8 * (int)type->item - (type->kind == 'i');
 }
 
-static bool write_integer(FILE *out, const struct datatype *type, const json_t *value)
-{
-    const int bits = value_bits(type);
-    const double real = json_real_value(value);
+/* Converts a "data" list to the binary form. */
+struct conversion {
+    struct json_cursor text;
+    struct tensor *tensor;    /* its `owned` has space for any valid list */
+    struct json_scalar value; /* the latest */
+    bool is_out_of_range;
+};
 
-    if (!(json_is_number(value) || json_is_boolean(value)) || real != floor(real) ||
-        fabs(real) >= 0x1p63)
+static bool append(struct tensor *tensor, const void *bytes, size_t len)
+{
+    memcpy(tensor->owned + tensor->len, bytes, len);
+    tensor->len += len;
+    return true;
+}
+
+static bool write_integer(struct tensor *tensor, const struct json_scalar *value)
+{
+    const struct datatype *type = tensor->type;
+    const int bits = value_bits(type);
+    const bool is_real = value->kind == SCALAR_REAL;
+
+    if (is_real && (value->real != floor(value->real) || fabs(value->real) >= 0x1p63))
         return false;
-    const int64_t number = json_integer_value(value) + (int64_t)real + json_is_true(value);
+    const int64_t number = is_real ? (int64_t)value->real : value->integer;
     const bool fits =
         number < 0 ? type->kind == 'i' && ~number >> bits == 0 : bits == 64 || number >> bits == 0;
-    if (fits)
-        fwrite_unlocked(&number, type->item, 1, out);
-    return fits;
+
+    return fits && append(tensor, &number, type->item);
 }
 
-/* null is a missing value.  A number that is out of range is not written. */
-static bool write_value(FILE *out, const struct datatype *type, const json_t *value)
+static bool write_real(struct tensor *tensor, double wide)
 {
-    const double wide = json_is_null(value) ? (double)NAN : json_number_value(value);
-    const uint32_t len = (uint32_t)json_string_length(value);
     const float narrow = (float)wide;
 
-    if (type->kind == 'f') {
-        if (isinf(narrow))
-            return false;
-        fwrite_unlocked(type->item == sizeof wide ? (const void *)&wide : &narrow, type->item, 1,
-                        out);
-        return json_is_number(value) || json_is_null(value);
-    }
-    if (type->kind != 'S')
-        return write_integer(out, type, value);
-    fwrite_unlocked(&len, sizeof len, 1, out);
-    if (len > 0)
-        fwrite_unlocked(json_string_value(value), 1, len, out);
-    return json_is_string(value) || json_is_null(value);
+    if (isinf(narrow))
+        return false;
+    return tensor->type->item == sizeof wide ? append(tensor, &wide, sizeof wide)
+                                             : append(tensor, &narrow, sizeof narrow);
 }
 
-/* The data is flat, or nested as the shape says.  `bad` gets a value that its type cannot hold. */
-static bool write_values(FILE *out, const struct tensor *tensor, const json_t *data, size_t depth,
-                         size_t count, const json_t **bad)
+static bool write_text(struct tensor *tensor, const char *text, size_t len)
 {
-    const bool is_nested = json_is_array(json_array_get(data, 0));
-    const size_t size = json_array_size(data);
-    bool ok = depth < tensor->rank && size == (is_nested ? tensor->shape[depth] : count);
+    return append(tensor, &(uint32_t){(uint32_t)len}, sizeof(uint32_t)) &&
+           append(tensor, text, len);
+}
 
-    for (size_t i = 0; ok && i < size; i++) {
-        const json_t *item = json_array_get(data, i);
+static bool write_string(struct tensor *tensor, const struct json_scalar *value)
+{
+    json_t *string = json_loadb(value->text, value->len, JSON_DECODE_ANY, NULL);
+    const bool ok =
+        string && write_text(tensor, json_string_value(string), json_string_length(string));
 
-        ok = is_nested ? write_values(out, tensor, item, depth + 1, count / size, bad)
-                       : write_value(out, tensor->type, item);
-        if (!ok && !is_nested)
-            *bad = item;
-    }
+    json_decref(string);
     return ok;
+}
+
+/* null is a missing value. */
+static bool convert_value(struct conversion *c)
+{
+    struct tensor *tensor = c->tensor;
+    const char kind = tensor->type->kind;
+
+    if (!json_data_scalar(&c->text, kind == 'f' && tensor->type->item == sizeof(float), &c->value))
+        return false;
+    switch (c->value.kind) {
+    case SCALAR_STRING:
+        return kind == 'S' && write_string(tensor, &c->value);
+    case SCALAR_NULL:
+        return kind == 'S' ? write_text(tensor, "", 0)
+                           : kind == 'f' && write_real(tensor, (double)NAN);
+    case SCALAR_BOOLEAN:
+        return kind != 'S' && kind != 'f' && write_integer(tensor, &c->value);
+    case SCALAR_INTEGER:
+    case SCALAR_REAL:
+        break;
+    }
+    if (kind == 'S')
+        return false;
+    c->is_out_of_range =
+        !(kind == 'f' ? write_real(tensor, c->value.real) : write_integer(tensor, &c->value));
+    return !c->is_out_of_range;
+}
+
+/* A list of `count` values in all, which is flat, or nested as the shape says. */
+static bool convert_list(struct conversion *c, size_t depth, size_t count)
+{
+    if (depth == c->tensor->rank || !json_data_take(&c->text, '['))
+        return false;
+    struct json_cursor ahead = c->text;
+    const bool is_nested = json_data_take(&ahead, '[');
+    const size_t size = is_nested ? c->tensor->shape[depth] : count;
+
+    for (size_t i = 0; i < size; i++) {
+        if (i > 0 && !json_data_take(&c->text, ','))
+            return false;
+        if (!(is_nested ? convert_list(c, depth + 1, count / size) : convert_value(c)))
+            return false;
+    }
+    return json_data_take(&c->text, ']');
 }
 
 static bool fail_range(struct infer_request *request, const struct tensor *tensor, size_t idx,
@@ -146,23 +183,35 @@ static bool fits_fp32(struct infer_request *request, const struct tensor *tensor
     return true;
 }
 
-static bool read_json_data(struct infer_request *request, struct tensor *tensor, const json_t *data)
+/* `data` is from the outline of `json`. */
+static bool read_json_data(struct infer_request *request, struct tensor *tensor, const json_t *data,
+                           struct json_cursor json)
 {
-    FILE *out = open_memstream(&tensor->owned, &tensor->len);
-    const json_t *bad = NULL;
+    const json_t *offset = json_array_get(data, 0);
+    const bool is_list = json_is_integer(offset) && json_integer_value(offset) > 0 &&
+                         json_integer_value(offset) < json.end - json.at;
+    struct conversion c = {{is_list ? json.at + json_integer_value(offset) : json.end, json.end},
+                           tensor,
+                           .is_out_of_range = false};
+    const size_t text_len = json_data_list_len(c.text);
 
-    if (!out)
-        return infer_no_memory(request);
     if (tensor->type->kind == 'f' && tensor->type->item < sizeof(float))
         tensor->type = &datatypes[0]; /* text needs no rounding to FP16 */
-    const bool ok = write_values(out, tensor, data, 0, tensor->count, &bad);
-    fclose(out);
-    tensor->bytes = tensor->owned;
-    if (json_is_number(bad) && tensor->type->kind != 'S')
-        return fail_range(request, tensor, tensor->len / tensor->type->item,
-                          json_number_value(bad));
-    return ok ||
-           infer_fail(request, HTTP_BAD_REQUEST,
+    if (tensor->count <= text_len) {
+        const size_t len =
+            tensor->count * tensor->type->item + (tensor->type->kind == 'S' ? text_len : 0);
+
+        if (!infer_reserve(request, len))
+            return false;
+        tensor->bytes = tensor->owned = malloc(len + 1);
+        if (!tensor->owned)
+            return infer_no_memory(request);
+        if (convert_list(&c, 0, tensor->count))
+            return true;
+    }
+    if (c.is_out_of_range)
+        return fail_range(request, tensor, tensor->len / tensor->type->item, c.value.real);
+    return infer_fail(request, HTTP_BAD_REQUEST,
                       "input '%.64s': expected \"data\" with %zu %s values, flat or nested by "
                       "its shape",
                       tensor->name, tensor->count, tensor->type->name);
@@ -211,7 +260,7 @@ static bool read_shape(struct infer_request *request, struct tensor *tensor, con
 }
 
 static bool read_tensor(struct infer_request *request, struct tensor *tensor, const json_t *input,
-                        struct wire_cursor *binary)
+                        struct json_cursor json, struct wire_cursor *binary)
 {
     const char *name = json_string_value(json_object_get(input, "name"));
     const char *type = json_string_value(json_object_get(input, "datatype"));
@@ -236,7 +285,7 @@ static bool read_tensor(struct infer_request *request, struct tensor *tensor, co
     if (size) {
         tensor->len = (size_t)json_integer_value(size);
         tensor->bytes = (const char *)read_bytes(binary, tensor->len);
-    } else if (!read_json_data(request, tensor, json_object_get(input, "data"))) {
+    } else if (!read_json_data(request, tensor, json_object_get(input, "data"), json)) {
         return false;
     }
     if (tensor->bytes && has_right_len(tensor))
@@ -247,7 +296,7 @@ static bool read_tensor(struct infer_request *request, struct tensor *tensor, co
 }
 
 static bool read_inputs(struct infer_request *request, const json_t *inputs,
-                        struct wire_cursor binary)
+                        struct json_cursor json, struct wire_cursor binary)
 {
     const size_t count = json_array_size(inputs);
 
@@ -259,22 +308,62 @@ static bool read_inputs(struct infer_request *request, const json_t *inputs,
         return infer_no_memory(request);
     for (size_t i = 0; i < count; i++)
         if (!read_tensor(request, &request->inputs[request->count++], json_array_get(inputs, i),
-                         &binary))
+                         json, &binary))
             return false;
     request->samples = request->inputs[0].shape[0];
     return binary.left == 0 ||
            infer_fail(request, HTTP_BAD_REQUEST, "%zu bytes follow the last input", binary.left);
 }
 
-static bool parse(struct infer_request *request, const char *body, size_t len, size_t json_len)
+/* Returns the tree of the outline, or NULL with the request's failure. */
+static json_t *parse_outline(struct infer_request *request, struct json_outline *outline,
+                             const char *text, size_t len)
 {
     json_error_t error;
-    json_t *root = json_loadb(body, json_len, JSON_REJECT_DUPLICATES, &error);
+
+    json_data_cut(outline, text, len);
+    if (outline->depth > TENSORS_DEPTH_MAX) {
+        infer_fail(request, HTTP_BAD_REQUEST, "the JSON is nested deeper than %d levels",
+                   TENSORS_DEPTH_MAX);
+        return NULL;
+    }
+    if (!infer_reserve(request, TREE_BYTES_EACH * outline->len))
+        return NULL;
+    json_t *root = json_loadb(outline->text, outline->len, JSON_REJECT_DUPLICATES, &error);
+
+    if (root)
+        return root;
+    outline->len_max = (size_t)error.position;
+    json_data_cut(outline, text, len);
+    infer_fail(request, HTTP_BAD_REQUEST, "invalid JSON at byte %zu: %s", outline->taken,
+               error.text);
+    return NULL;
+}
+
+static json_t *parse_json(struct infer_request *request, const char *text, size_t len)
+{
+    const size_t capacity = 2 * len + JSON_OUTLINE_SPARE;
+
+    if (!infer_reserve(request, capacity))
+        return NULL;
+    struct json_outline outline = {.text = malloc(capacity), .len_max = SIZE_MAX};
+    json_t *root = outline.text ? parse_outline(request, &outline, text, len) : NULL;
+
+    if (!outline.text)
+        infer_no_memory(request);
+    free(outline.text);
+    http_release(request->http, capacity);
+    return root;
+}
+
+static bool parse(struct infer_request *request, const char *body, size_t len, size_t json_len)
+{
+    json_t *root = parse_json(request, body, json_len);
 
     if (!root)
-        return infer_fail(request, HTTP_BAD_REQUEST, "invalid JSON at line %d, column %d: %s",
-                          error.line, error.column, error.text);
+        return false;
     bool ok = read_inputs(request, json_object_get(root, "inputs"),
+                          (struct json_cursor){body, body + json_len},
                           wire_reader(body + json_len, len - json_len));
     json_object_del(root, "inputs");
     if (ok && json_len > TENSORS_OPTIONS_MAX &&
@@ -297,15 +386,7 @@ bool infer_request_decode(struct infer_request *request, const char *body, size_
     if (json_len > TENSORS_JSON_MAX)
         return infer_fail(request, HTTP_TOO_LARGE, "the JSON exceeds %d bytes; use binary tensors",
                           TENSORS_JSON_MAX);
-    if (is_too_deep(body, json_len))
-        return infer_fail(request, HTTP_BAD_REQUEST, "the JSON is nested deeper than %d levels",
-                          TENSORS_DEPTH_MAX);
-    if (json_len <= SMALL_JSON)
-        return parse(request, body, len, json_len);
-    pthread_mutex_lock(&large_json);
-    const bool ok = parse(request, body, len, json_len);
-    pthread_mutex_unlock(&large_json);
-    return ok;
+    return parse(request, body, len, json_len);
 }
 
 void infer_request_close(struct infer_request *request)

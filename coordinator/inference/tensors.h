@@ -35,8 +35,9 @@ struct tensor {
     char *owned;
 };
 
-/* It starts zeroed. */
+/* It starts zeroed, except for `http`. */
 struct infer_request {
+    struct http_request *http;
     json_t *options; /* the request without its inputs */
     struct tensor *inputs;
     size_t count;
@@ -56,5 +57,8 @@ void infer_request_close(struct infer_request *request);
 __attribute__((format(printf, 3, 4))) bool
 infer_fail(struct infer_request *request, enum http_status status, const char *format, ...);
 bool infer_no_memory(struct infer_request *request);
+
+/* http_reserve, which records a refusal as the failure. */
+bool infer_reserve(struct infer_request *request, size_t len);
 
 #endif

@@ -3,11 +3,14 @@
 
 #include <cluster/proto/token.h>
 #include <cluster/runtime/host.h>
+#include <cluster/util/clock.h>
+#include <cluster/util/numbers.h>
 #include <cluster/util/text.h>
 #include <coordinator/job/lifecycle.h>
 #include <coordinator/listen/tcp_peer.h>
 
 #include <errno.h>
+#include <inttypes.h>
 #include <microhttpd.h>
 #include <netinet/in.h>
 #include <poll.h>
@@ -25,8 +28,10 @@ typedef int mhd_result;
 #endif
 
 enum {
-    CONNECTIONS_REFUSED = 64, /* beyond the limit: accepted only to be told 429 */
-    DISCARD_MAX = 1 << 20,    /* a refused body up to this size is read before the answer */
+    EXCESS_MAX = 64,   /* connections beyond the limit, for a health check or to be told 429 */
+    CLOSING_MAX = 256, /* further ones, whose threads have yet to end */
+    WARNING_PAUSE_S = 10,
+    DISCARD_MAX = 1 << 20, /* a refused body up to this size is read before the answer */
     STREAM_BLOCK = 32 << 10,
     CLOSE_POLL_MS = 5,
     V4_OFFSET = 12, /* in an rdt_addr */
@@ -39,13 +44,20 @@ struct http {
     struct MHD_Daemon *daemon;
     struct token token;
     char address[RDT_ADDR_TEXT_MAX];
-    _Atomic size_t connections, requests, streams, buffered;
+    _Atomic size_t connections, requests, streams;
+    _Atomic uint64_t excess_connections, refused_requests;
     _Atomic bool draining;
     int closing_fd; /* readable once http_close has begun */
+
+    /* Only the thread that accepts and cleans up connections uses these. */
+    struct client *excess[EXCESS_MAX]; /* the latest that are open, as a ring */
+    uint64_t next_warning_ns;
 };
 
-/* The other end of a connection.  It is looked up only by a server without a token. */
+/* The other end of a connection.  Its user is looked up only by a server without a token. */
 struct client {
+    int fd;
+    bool is_excess;
     uid_t user;
     int error; /* of tcp_peer_user */
 };
@@ -66,6 +78,7 @@ struct http_request {
     char wildcard[NAME_BYTES];
     char *body;
     size_t len, cap, discarded;
+    size_t held_len, reply_len; /* the first counts against the budget */
     bool admitted, delays_drain, is_public;
     unsigned status; /* 0: no reply yet */
     struct MHD_Response *response;
@@ -87,6 +100,42 @@ const char *http_body(const struct http_request *request, size_t *len)
     return request->body ? request->body : "";
 }
 
+struct http_counters http_counters(const struct http_request *request)
+{
+    const struct http *http = request->http;
+
+    return (struct http_counters){http->connections, http->excess_connections,
+                                  http->refused_requests};
+}
+
+enum http_status http_reserve(struct http_request *request, size_t len)
+{
+    const struct http_budget *budget = &request->http->config.budget;
+    const enum http_status status =
+        budget->reserve ? budget->reserve(budget->context, request->held_len, len) : HTTP_OK;
+
+    request->held_len += status == HTTP_OK ? len : 0;
+    return status;
+}
+
+void http_release(struct http_request *request, size_t len)
+{
+    const struct http_budget *budget = &request->http->config.budget;
+
+    assert(len <= request->held_len);
+    request->held_len -= len;
+    if (budget->release && len > 0)
+        budget->release(budget->context, len);
+}
+
+/* Once there is a reply, nothing else is needed. */
+static void release_body(struct http_request *request)
+{
+    free(request->body);
+    request->body = NULL;
+    http_release(request, request->held_len - MIN(request->held_len, request->reply_len));
+}
+
 void http_reply_header(struct http_request *request, const char *name, const char *value)
 {
     if (request->response)
@@ -98,6 +147,8 @@ void http_reply(struct http_request *request, enum http_status status, const cha
 {
     assert(request->status == 0);
     request->status = status;
+    request->reply_len = len;
+    request->http->refused_requests += status == HTTP_TOO_MANY;
     request->response = MHD_create_response_from_buffer(len, body, MHD_RESPMEM_MUST_FREE);
     if (!request->response)
         free(body);
@@ -275,6 +326,12 @@ static size_t declared_len(const struct http_request *request)
     return value ? strtoull(value, NULL, 10) : 0;
 }
 
+/* NULL: there was no memory for it. */
+static const struct client *client_of(struct MHD_Connection *connection)
+{
+    return MHD_get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT)->socket_context;
+}
+
 static void fail_too_large(const struct http *http, struct http_request *request)
 {
     http_fail(request, HTTP_TOO_LARGE, "the request body is too large; the maximum is %zu bytes",
@@ -304,6 +361,11 @@ static bool find_route(struct http_request *request, const char *method, const c
     return false;
 }
 
+static bool is_health_check(const struct http_request *request)
+{
+    return request->is_public && request->delays_drain;
+}
+
 static void admit(struct http *http, struct http_request *request, const char *method,
                   const char *target)
 {
@@ -312,15 +374,12 @@ static void admit(struct http *http, struct http_request *request, const char *m
     const char *encoding = http_header(request, "Content-Encoding");
     const bool allowed = path && find_route(request, method, path);
     const struct http_route *route = request->route;
-    const struct client *client =
-        MHD_get_connection_info(request->connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT)
-            ->socket_context;
+    const struct client *client = client_of(request->connection);
 
     http->requests++; /* before `draining` is read, so that http_drain cannot miss it */
-    if (!client) {
+    if (!client || (client->is_excess && !is_health_check(request))) {
         http_fail(request, HTTP_TOO_MANY, "too many connections; the maximum is %d",
                   HTTP_CONNECTIONS_MAX);
-        http_reply_header(request, "Connection", "close");
     } else if (!path) {
         http_fail(request, HTTP_BAD_REQUEST, "an absolute target needs a host, and no user name");
     } else if (!http->config.token_file && !is_local_request(request, authority)) {
@@ -360,20 +419,24 @@ static void append(struct http *http, struct http_request *request, const char *
         fail_too_large(http, request);
         return;
     }
+    const enum http_status status = http_reserve(request, len);
+
+    if (status != HTTP_OK) {
+        http_fail(request, status, "%s", http_refusal(status));
+        return;
+    }
     if (total > request->cap) {
         char *body = realloc(request->body, 2 * total);
 
-        request->cap = body ? 2 * total : request->cap;
-        request->body = body ? body : request->body;
-    }
-    if (total > request->cap || (total > DISCARD_MAX && http->buffered > HTTP_BUFFERED_MAX)) {
-        http_fail(request, HTTP_TOO_MANY, "too many large requests at once; the maximum is %d MiB",
-                  HTTP_BUFFERED_MAX >> 20);
-        return;
+        if (!body) {
+            http_fail(request, HTTP_UNAVAILABLE, "not enough memory for the request");
+            return;
+        }
+        request->cap = 2 * total;
+        request->body = body;
     }
     memcpy(request->body + request->len, bytes, len);
     request->len = total;
-    http->buffered += len;
 }
 
 /* NOLINTNEXTLINE(readability-function-size): libmicrohttpd fixes the parameters. */
@@ -399,11 +462,16 @@ static mhd_result on_request(void *context, struct MHD_Connection *connection, c
             append(http, request, bytes, *len);
         else
             request->discarded += *len;
+        if (request->status != 0)
+            release_body(request);
         *len = 0;
         return request->discarded <= http->config.body_max + DISCARD_MAX ? MHD_YES : MHD_NO;
     } else if (request->status == 0) {
         request->route->handle(request->context, request);
     }
+    release_body(request);
+    if (!client_of(connection) || client_of(connection)->is_excess)
+        http_reply_header(request, "Connection", "close");
     return MHD_queue_response(connection, request->status, request->response);
 }
 
@@ -417,13 +485,13 @@ static void on_completed(void *context, struct MHD_Connection *connection, void 
     (void)code;
     if (!request)
         return;
-    http->buffered -= request->len;
     http->streams -= request->stream.next != NULL;
     http->requests -= request->delays_drain;
     if (request->response)
         MHD_destroy_response(request->response);
     free(request->stream.event);
     free(request->body);
+    http_release(request, request->held_len);
     free(request);
     *state = NULL;
 }
@@ -435,24 +503,66 @@ static struct client *new_client(const struct http *http, struct MHD_Connection 
     const int fd =
         MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
 
-    if (client && !http->config.token_file)
+    if (!client)
+        return NULL;
+    client->fd = fd;
+    if (!http->config.token_file)
         client->error = tcp_peer_user(fd, &client->user);
     return client;
 }
 
-/* Only connections within the limit get a client as their context. */
+static void warn_of_excess(struct http *http)
+{
+    const uint64_t now_ns = clock_now_ns();
+    char text[ERROR_BYTES];
+
+    if (!http->config.warn || now_ns < http->next_warning_ns)
+        return;
+    http->next_warning_ns = now_ns + (uint64_t)WARNING_PAUSE_S * NS_PER_S;
+    text_format(text, sizeof text,
+                "warning: all %d HTTP connections are in use, so further clients get only health "
+                "checks (%" PRIu64 " so far); keep fewer connections open",
+                HTTP_CONNECTIONS_MAX, (uint64_t)http->excess_connections);
+    http->config.warn(text);
+}
+
+/* It takes the place of an old one, so that idle clients cannot lock a health check out. */
+static void add_excess(struct http *http, struct client *client)
+{
+    struct client **slot = &http->excess[http->excess_connections++ % EXCESS_MAX];
+
+    if (*slot)
+        shutdown((*slot)->fd, SHUT_RDWR);
+    *slot = client;
+    client->is_excess = true;
+    warn_of_excess(http);
+}
+
+/* libmicrohttpd closes the socket only after this. */
+static void free_client(struct http *http, struct client *client)
+{
+    for (size_t i = 0; client->is_excess && i < EXCESS_MAX; i++)
+        if (http->excess[i] == client)
+            http->excess[i] = NULL;
+    http->connections -= !client->is_excess;
+    free(client);
+}
+
 static void on_connection(void *context, struct MHD_Connection *connection, void **state,
                           enum MHD_ConnectionNotificationCode code)
 {
     struct http *http = context;
 
-    if (code == MHD_CONNECTION_NOTIFY_CLOSED) {
-        http->connections -= *state != NULL;
-        free(*state);
-    } else if (http->connections < HTTP_CONNECTIONS_MAX) {
+    if (code == MHD_CONNECTION_NOTIFY_STARTED)
         *state = new_client(http, connection);
-        http->connections += *state != NULL;
-    }
+    if (!*state)
+        return;
+    if (code == MHD_CONNECTION_NOTIFY_CLOSED)
+        free_client(http, *state);
+    else if (http->connections < HTTP_CONNECTIONS_MAX)
+        http->connections++;
+    else
+        add_excess(http, *state);
 }
 
 /* ---------- open and close ---------- */
@@ -520,9 +630,9 @@ static int start(struct http *http, char *why, size_t cap)
         http->daemon = MHD_start_daemon(
             MHD_USE_THREAD_PER_CONNECTION | MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_ITC, 0, NULL,
             NULL, on_request, http, MHD_OPTION_LISTEN_SOCKET, fd, MHD_OPTION_CONNECTION_LIMIT,
-            (unsigned)HTTP_CONNECTIONS_MAX + CONNECTIONS_REFUSED, MHD_OPTION_CONNECTION_TIMEOUT,
-            (unsigned)HTTP_IDLE_S, MHD_OPTION_NOTIFY_COMPLETED, on_completed, http,
-            MHD_OPTION_NOTIFY_CONNECTION, on_connection, http, MHD_OPTION_END);
+            (unsigned)HTTP_CONNECTIONS_MAX + EXCESS_MAX + CLOSING_MAX,
+            MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)HTTP_IDLE_S, MHD_OPTION_NOTIFY_COMPLETED,
+            on_completed, http, MHD_OPTION_NOTIFY_CONNECTION, on_connection, http, MHD_OPTION_END);
     }
     if (http->daemon)
         return 0;

@@ -14,10 +14,10 @@
 #include <jansson.h>
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 enum {
     HTTP_CONNECTIONS_MAX = 256,
-    HTTP_BUFFERED_MAX = 512 << 20, /* bytes of all request bodies together */
     HTTP_IDLE_S = 30,
     HTTP_APIS_MAX = 2,
     HTTP_EVENTS_MIN_MS = 1000, /* between the events of a stream */
@@ -47,7 +47,7 @@ struct http_route {
     const char *method;
     const char *path; /* an asterisk matches one segment */
     void (*handle)(void *context, struct http_request *request);
-    bool is_public; /* needs no token */
+    bool is_public; /* needs no token; unless it is a viewer's, it also answers a full server */
 };
 
 struct http_api {
@@ -56,11 +56,28 @@ struct http_api {
     bool is_viewer; /* http_drain does not wait for its requests */
 };
 
+/* The memory that requests may take.  Any thread may call the functions. */
+struct http_budget {
+    /* For a request that holds `held_len` bytes.  HTTP_TOO_MANY: other requests are in the way;
+     * HTTP_TOO_LARGE: it would not even fit alone. */
+    enum http_status (*reserve)(void *context, size_t held_len, size_t len);
+    void (*release)(void *context, size_t len);
+    void *context;
+};
+
+struct http_counters {
+    size_t connections;          /* that are open, within the limit */
+    uint64_t excess_connections; /* that have come beyond it */
+    uint64_t refused_requests;   /* with HTTP_TOO_MANY */
+};
+
 struct http_config {
     const char *address;    /* "ADDR:PORT"; "PORT" and ":PORT" mean 127.0.0.1 */
     const char *token_file; /* NULL: none */
     struct http_api apis[HTTP_APIS_MAX];
     size_t body_max;
+    struct http_budget budget;      /* zeroed: there is none */
+    void (*warn)(const char *text); /* may be NULL */
 };
 
 /* NULL, or why this build has no server and what to install. */
@@ -80,6 +97,20 @@ void http_close(struct http *http);
 const char *http_wildcard(const struct http_request *request); /* what the asterisk matched */
 const char *http_header(const struct http_request *request, const char *name); /* NULL: absent */
 const char *http_body(const struct http_request *request, size_t *len);
+
+struct http_counters http_counters(const struct http_request *request); /* of its server */
+
+/* Counts memory against the budget, as the body is, and returns HTTP_OK or the budget's refusal.
+ * What the handler does not release is released for it, and its reply counts until that is sent. */
+enum http_status http_reserve(struct http_request *request, size_t len);
+void http_release(struct http_request *request, size_t len);
+
+static inline const char *http_refusal(enum http_status status)
+{
+    return status == HTTP_TOO_MANY
+               ? "not enough memory while other requests are in progress"
+               : "the request needs more memory than the server has; send smaller ones";
+}
 
 /* A JSON string.  If the text is not UTF-8, its non-ASCII bytes are replaced in place. */
 json_t *http_json_text(char *text);

@@ -38,6 +38,26 @@ void http_close(struct http *http)
     (void)http;
 }
 
+struct http_counters http_counters(const struct http_request *request)
+{
+    (void)request;
+    abort();
+}
+
+enum http_status http_reserve(struct http_request *request, size_t len)
+{
+    (void)request;
+    (void)len;
+    abort();
+}
+
+void http_release(struct http_request *request, size_t len)
+{
+    (void)request;
+    (void)len;
+    abort();
+}
+
 const char *http_wildcard(const struct http_request *request)
 {
     (void)request;

@@ -5,9 +5,12 @@
 files in a mount namespace, and nothing enforces them.
 """
 
+import http.client
+import json
 import platform
 import re
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import numpy as np
@@ -162,6 +165,63 @@ def refused_node() -> None:
         finish(service)
 
 
+def post(address: str, path: str, samples: np.ndarray | None = None) -> tuple[int, dict]:
+    body, headers = b"", {}
+    if samples is not None:
+        tensor = {"name": "x", "datatype": "UINT8", "shape": samples.shape}
+        head = json.dumps({"inputs": [tensor | {"parameters": {"binary_data_size": samples.nbytes}}]}).encode()
+        body, headers = head + samples.tobytes(), {"Inference-Header-Content-Length": len(head)}
+    connection = http.client.HTTPConnection(address, timeout=100)
+    connection.request("POST", path, body, headers)
+    response = connection.getresponse()
+    return response.status, json.load(response)
+
+
+def served_models() -> None:
+    """Neither eight threads' activations nor the floats of the large request would fit."""
+    wide = [{"conv": 64, "kernel": 1}, "relu", {"conv": 64, "kernel": 3, "pad": 1, "groups": 64}, "global_pool"]
+    models = {"wide": ([1, 200, 200], wide), "heavy": ([4000], [{"dense": 256}, "relu"]), "thin": ([4000], [])}
+    with Files() as place, ThreadPoolExecutor(8) as clients:
+        samples, expected, words = {}, {}, ["serve", "--http", ":0", "--standalone", 0, "--threads", 8]
+        for name, (shape, layers) in models.items():
+            samples[name] = RANDOM.integers(0, 256, (4, *shape), "u1")
+            place.save(x=samples[name], y=np.array([0, 1, 0, 1], "u1"))
+            model = {"input": shape, "layers": [*layers, {"dense": 2}], "loss": "cross_entropy"}
+            data, train = {"train": {"images": "x.npy", "labels": "y.npy"}}, {"batch": 4, "optimizer": {"lr": 1e-4}}
+            (place.path / "model.json").write_text(json.dumps({"model": model, "data": data, "train": train}))
+            finish(place.coordinator("train", "model.json", "--out", name, "--standalone", 0, "--threads", 1))
+            finish(place.coordinator("predict", name, "x.npy", "-o", "p.npy"))
+            expected[name] = np.load(place.path / "p.npy")[:, 1:]
+            words += ["--model", f"{name}={name}"]
+
+        def start(mib: int) -> subprocess.Popen[bytes]:
+            (place.path / "cgroup/memory").mkdir(parents=True, exist_ok=True)
+            for file in "memory.max", "memory.limit_in_bytes", "memory/memory.max", "memory/memory.limit_in_bytes":
+                (place.path / "cgroup" / file).write_text(f"{mib * MIB}\n")
+            return place.start(*mounted(place, {"/sys/fs/cgroup": "cgroup"}), COORDINATOR, *words)
+
+        def check(name: str, copies: int = 1) -> None:
+            status, answer = post(address, f"/v2/models/{name}/infer", np.concatenate([samples[name]] * copies))
+            assert status == 200, answer
+            scores = np.array(answer["outputs"][1]["data"], "f4").reshape(-1, 2)
+            assert np.array_equal(scores, np.concatenate([expected[name]] * copies))
+
+        assert "model wide: not enough memory" in finish(start(64), 3)[1]
+        service = start(160)
+        address = wait_for(service, r"serving at http://(\S+)/v2")[1]
+        list(clients.map(check, ["wide"] * 8))
+        check("thin", 1000)
+        status, answer = post(address, "/v2/models/thin/infer", np.zeros((15000, 4000), "u1"))
+        assert status == 413 and "more memory" in answer["error"], answer
+        held_mib = []
+        for _ in range(10):
+            assert post(address, "/v2/repository/models/heavy/load")[0] == 200
+            check("heavy")
+            held_mib.append(status_mib(service, "RssAnon"))
+        assert max(held_mib) < held_mib[0] + 3, held_mib
+        assert status_mib(service, "VmHWM") < 160
+
+
 if __name__ == "__main__":
-    cases = (small_jobs, named_limits, small_memory_high, stolen_buffer, idle_nodes, refused_node)
+    cases = (small_jobs, named_limits, small_memory_high, stolen_buffer, idle_nodes, refused_node, served_models)
     main({case.__name__: case for case in cases})

@@ -203,6 +203,9 @@ def bad_requests():
             wrong = tensor(IMAGES[:3], datatype=datatype, data=[0] * 199 + [value] * 101)
             error = service.request(INFER, {"inputs": [wrong]}, expect=400)["error"]
             assert error.startswith(f"input 'input': sample 1 has the value {value} (allowed: {allowed}"), error
+        for data in "[01]", "[1.]", "[1,]", "[1 2]", "[+1]", "[1e]", "[NaN]", "[[[1]]]", "[1", "1", '["]':
+            body = json.dumps({"inputs": [tensor(IMAGES[:1], datatype="FP32", data="?")]})
+            service.request(INFER, body.replace('"?"', data.replace("[", "[" + "1," * 99, 1)).encode(), expect=400)
         head = json.dumps({"inputs": [tensor([0], datatype="FP64", parameters={"binary_data_size": 8})]}).encode()
         error = service.request(INFER, head + struct.pack("d", 1e300),
                                 {"Inference-Header-Content-Length": len(head)}, 400)
@@ -244,9 +247,15 @@ def access():
             crowd[0].request("GET", "/v2", headers=headers)
             response = crowd[0].getresponse()
             assert response.status == status and response.read()
+        crowd += [service.connect() for _ in range(74)]
+        assert service.request("/v2/health/live") == {"live": True}
+        crowd[0].request("GET", "/metrics")
+        metrics = crowd[0].getresponse().read().decode()
+        for line in "connections 256", "excess_connections_total 76", "refused_requests_total 1":
+            assert f"\ngradwire_http_{line}\n" in metrics, metrics
         crowd.clear()
         e2e.wait_until(lambda: "name" in service.request("/v2", expect=None), "room for a connection")
-        service.stop()
+        assert service.stop().count("all 256 HTTP connections are in use") == 1
         (place.path / "token").touch(0o600)
         (place.path / "token").write_text("sixteen-or-more-bytes\n")
         service = Service(place, "--standalone", 0, "--http-token-file", "token")

@@ -64,7 +64,7 @@ static void on_metrics(void *dashboard, struct http_request *request)
     json_t *status = current_status(dashboard, 0);
 
     reply(request, "text/plain; version=0.0.4; charset=utf-8",
-          status ? prometheus_text(status) : NULL);
+          status ? prometheus_text(status, http_counters(request)) : NULL);
     json_decref(status);
 }
 

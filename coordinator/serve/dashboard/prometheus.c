@@ -160,7 +160,23 @@ static void write_nodes(FILE *out, const json_t *nodes)
     }
 }
 
-char *prometheus_text(const json_t *status)
+static void write_count(FILE *out, const char *name, const char *help, uint64_t count)
+{
+    write_head(out, name, help);
+    fprintf(out, "gradwire_%s %llu\n", name, (unsigned long long)count);
+}
+
+static void write_http(FILE *out, struct http_counters http)
+{
+    write_count(out, "http_connections", "Open HTTP connections within the limit.",
+                http.connections);
+    write_count(out, "http_excess_connections_total",
+                "HTTP connections that came beyond the limit.", http.excess_connections);
+    write_count(out, "http_refused_requests_total", "Requests answered with status 429.",
+                http.refused_requests);
+}
+
+char *prometheus_text(const json_t *status, struct http_counters http)
 {
     char *text = NULL;
     size_t len = 0;
@@ -169,6 +185,7 @@ char *prometheus_text(const json_t *status)
     if (!out)
         return NULL;
     write_job(out, status);
+    write_http(out, http);
     write_node_counts(out, json_object_get(status, "nodes"));
     write_nodes(out, json_object_get(status, "nodes"));
     const bool failed = ferror(out) != 0;

@@ -146,6 +146,9 @@ struct nn_image_options {
      * except that the error alone names a single one.  The last on_progress has done == total. */
     void (*on_bad)(const char *problem, void *arg);
     void (*on_progress)(uint64_t done, uint64_t total, void *arg);
+
+    /* May be NULL.  It gets the most bytes that decoding an image takes, and false refuses it. */
+    bool (*may_allocate)(size_t len, void *arg);
     void *arg;
 };
 

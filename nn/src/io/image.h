@@ -29,6 +29,7 @@ struct image_request {
     struct nn_pixels pixels;
     uint32_t pixels_max; /* at most NN_PIXELS_MAX */
     struct nn_error *error;
+    const struct nn_image_options *options; /* for may_allocate; or NULL */
 };
 
 /* Fails in the core build, which has no decoders.  Ask before the first image, so that their

@@ -11,6 +11,16 @@ enum {
     SIDE_MAX = 1000000 /* libpng's limit; resizing sums a whole row for each row of its output */
 };
 
+/* For a pixel: itself, and a decoder's whole copy with four channels of 16 bits. */
+enum { DECODING_BYTES_EACH = IMAGE_PIXEL + 8 };
+
+static bool may_allocate(const struct image_request *request, size_t len)
+{
+    const struct nn_image_options *options = request->options;
+
+    return !options || !options->may_allocate || options->may_allocate(len, options->arg);
+}
+
 int nn_image_check_support(const char *path, struct nn_error *error)
 {
     (void)path;
@@ -29,6 +39,8 @@ int nn_image_allocate(struct image *image, const struct image_request *request, 
                   request->pixels_max);
         return NN_EFORMAT;
     }
+    if (!may_allocate(request, pixels * DECODING_BYTES_EACH))
+        return file_no_memory(request->error, request->path);
     if (height > SIDE_MAX || width > SIDE_MAX) {
         file_fail(request->error, NN_EFORMAT, request->path,
                   "has %u x %u pixels; the limit is %d a side", width, height, SIDE_MAX);

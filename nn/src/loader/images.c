@@ -84,6 +84,7 @@ static int decode(const struct reading *reading, struct image_request request, u
 {
     struct image image;
 
+    request.options = &reading->load->options->images;
     request.pixels = reading->pixels;
     request.pixels_max = NN_PIXELS_MAX;
     int err = nn_image_decode(&image, &request);
