@@ -236,7 +236,7 @@ class Variants(Case):
 
     @forked
     def test_the_example_of_the_guide_gives_a_small_adapter(self):
-        words = manual.command("finetune-tuning", changes={r"HuggingFaceTB/\S+": "base"})
+        words = manual.command("finetune#the-adapters-options", changes={r"HuggingFaceTB/\S+": "base"})
         self.assertEqual(common.command(*words[1:], *common.LOOPBACK), 0)
         adapter = load_file(f"tuned/adapter/{WEIGHTS}")
         layers = {(name.split(".")[-3], min(matrix.shape)) for name, matrix in adapter.items()}
