@@ -18,10 +18,10 @@ Mean = Callable[[list[Value]], NDArray[Any]]
 
 
 def list_copies(given: Iterable[Any]) -> list[Any]:
-    if isinstance(given, Mapping):
-        raise InputError(f"expected a list of arrays or of models, not one {type(given).__name__}")
     if not isinstance(given, list | tuple):
         refuse_unsupported(given)
+    if isinstance(given, Mapping):
+        raise InputError(f"expected a list of arrays or of models, not one {type(given).__name__}")
     copies = list(given)
     if not copies:
         raise InputError("expected at least one array")
