@@ -27,6 +27,7 @@ class Case(NamedTuple):
 
 GRADWIRE = Side("Gradwire")
 STANDARD = Side("Gradwire, standard math", math="standard")
+ROUNDED = Side("Gradwire, bfloat16", math="bf16")
 TWO_THREADS = Side("Gradwire, two threads", threads=2)
 BFLOAT16 = Side("PyTorch, bfloat16", "torch-bfloat16")
 _PYTORCH = (Side("PyTorch", "torch"), Side("torch.compile", "torch-compile"))
