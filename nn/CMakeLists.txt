@@ -55,6 +55,7 @@ add_library(nn STATIC
   src/text/spelling.c
   src/text/words.c
   src/text/notes.c
+  src/text/short_number.c
   src/io/encoding.c
   src/io/image.c
   src/io/npz_arrays.c

@@ -207,6 +207,7 @@ static int measure(struct init *init)
     }
     struct nn_data_options options = datasets_options(&init->config);
     options.input = task->input;
+    options.is_trial = true;
     if (nn_data_fit(data, &source, &options, &init->notes, &init->error) < 0)
         return datasets_list_bad_images(&init->config, &init->error);
     task->samples = nn_dataset_count(data->samples);

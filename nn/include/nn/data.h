@@ -133,6 +133,8 @@ enum nn_background { NN_BACKGROUND_WHITE, NN_BACKGROUND_GRAY, NN_BACKGROUND_BLAC
 struct nn_pixels {
     double black, white; /* of samples of more than 8 bits; both 0: 0 and 65535, or 1 for floats */
     enum nn_background background; /* of transparent pixels */
+    bool scales_jpeg; /* a large JPEG is decoded at a reduced size.  A fitted schema overrides this
+                       */
 };
 
 struct nn_image_options {
@@ -209,6 +211,10 @@ struct nn_data_options {
     /* Images with answers that are scrambled, mostly blank or all alike are an error, not a
      * warning. */
     bool checks_images;
+
+    /* Only the errors, notes, schema, sizes and answers are wanted.  The samples must not be read.
+     */
+    bool is_trial;
 };
 
 struct nn_schema; /* opaque, immutable */

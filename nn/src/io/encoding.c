@@ -10,6 +10,7 @@
 
 enum {
     CHUNK = 1 << 22,
+    BLOCK = 64,
     REMEDY_MAX = 128,
     ESCAPE = 0x1b,
     GROWTH = 3 /* bytes of UTF-8 for one of the source */
@@ -36,26 +37,35 @@ static size_t sequence_len(const uint8_t *at, size_t left)
     return len;
 }
 
-/* Are these eight bytes all from 1 to 127? */
+/* Are the bytes of a block all from 1 to 127? */
 static bool is_ascii(const uint8_t *at)
 {
     const uint64_t ones = UINT64_MAX / 255;
-    uint64_t word;
+    uint64_t word, marks = 0;
 
-    memcpy(&word, at, sizeof word);
-    return ((word | (word - ones)) & ones << 7) == 0;
+    for (size_t i = 0; i < BLOCK; i += sizeof word) {
+        memcpy(&word, at + i, sizeof word);
+        marks |= word | (word - ones);
+    }
+    return (marks & ones << 7) == 0;
 }
 
 /* How many bytes at the start are UTF-8 without a NUL. */
 static size_t valid_len(const struct file_bytes *text)
 {
-    for (size_t i = 0, released = 0, len; i < text->len; i += len) {
-        if (text->len - i >= sizeof(uint64_t) && is_ascii(text->at + i))
-            len = sizeof(uint64_t);
-        else
-            len = text->at[i] < 0x80 ? text->at[i] != 0 : sequence_len(text->at + i, text->len - i);
-        if (len == 0)
-            return i;
+    for (size_t i = 0, released = 0; i < text->len;) {
+        const size_t block_end = text->len - i < BLOCK ? text->len : i + BLOCK;
+
+        if (block_end - i == BLOCK && is_ascii(text->at + i))
+            i = block_end;
+        while (i < block_end) {
+            const uint8_t *at = text->at + i;
+            const size_t len = *at < 0x80 ? *at != 0 : sequence_len(at, text->len - i);
+
+            if (len == 0)
+                return i;
+            i += len;
+        }
         if (i - released > CHUNK)
             file_release(text, &released, i);
     }

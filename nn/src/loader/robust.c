@@ -363,9 +363,12 @@ int nn_robust_encode(const struct load *load, struct nn_dataset *data)
     if (load->contents && load->contents->is_read_by_rows &&
         data->expanded == nn_schema_table_inputs(load->schema))
         return open_layout(&data->unencoded, load, data);
+    /* Only packing tells whether the samples exceed the limit, unless their worst case is below. */
+    const uint64_t words_max = nn_schema_table_inputs(load->schema) + 1;
+    const bool may_exceed = data->count > FILE_EXPANDED_MAX / sizeof(uint32_t) / words_max;
     int err = open_layout(&layout, load, data);
 
-    if (!err)
+    if (!err && (!load->options->is_trial || may_exceed))
         err = pack(load, data, &layout);
     nn_layout_close(&layout);
     return err;

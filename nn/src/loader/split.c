@@ -35,11 +35,12 @@ static int choose(const struct nn_dataset *data, struct nn_split split, bool *he
         quota[i] = due < quota[i] ? due : quota[i] - (quota[i] > 0);
         *count += quota[i];
     }
-    for (uint64_t i = 0; i < data->count; i++) {
+    for (uint64_t i = 0, chosen = 0; chosen < *count; i++) {
         const uint64_t id = nn_order(split.seed, split_epoch, data->count, i);
 
         held[id] = quota[class_of(data, id)] > 0;
         quota[class_of(data, id)] -= held[id];
+        chosen += held[id];
     }
     free(quota);
     return NN_OK;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "csv.h"
 
+#include "../text/bytes.h"
 #include "nn/data.h"
 #include "numbers.h"
 
@@ -30,6 +31,8 @@ static void skip_blanks(struct csv *csv)
 /* Removes blanks and no-break spaces from both ends. */
 static inline struct cell trimmed(const char *at, const char *end, bool quoted)
 {
+    if (at < end && (signed char)*at > ' ' && (signed char)end[-1] > ' ')
+        return (struct cell){at, (size_t)(end - at), quoted};
     while (at < end && (is_blank(*at) || (*at == '\xc2' && at[1] == '\xa0')))
         at += is_blank(*at) ? 1 : 2;
     while (at < end && (is_blank(end[-1]) || (end[-1] == '\xa0' && end[-2] == '\xc2')))
@@ -90,12 +93,55 @@ static const char *grow(struct record *record)
     return NULL;
 }
 
+/* The next `wanted` byte or control character.  NULL: there is none well before the end. */
+static inline const char *find_stop(const char *at, const char *end, char wanted)
+{
+    for (; end - at > BYTES_AT_ONCE; at += BYTES_AT_ONCE) {
+        const uint64_t bytes = bytes_load(at);
+        const uint64_t stops = bytes_equal(bytes, wanted) | bytes_below(bytes, '\r' + 1);
+
+        if (stops)
+            return at + bytes_first(stops);
+    }
+    return NULL;
+}
+
+/* Takes cells as take_cell would, as long as they need no care and a separator follows them. */
+static void take_ordinary_cells(struct csv *csv, struct record *record)
+{
+    const char separator = csv->separator, *at = csv->at, *end = csv->end;
+    size_t count = record->count, used = record->used;
+
+    for (; count < record->capacity && at < end && !is_blank(*at); count++) {
+        const char *stop;
+
+        if (*at == '"') {
+            stop = find_stop(at + 1, end, '"');
+            if (!stop || stop[0] != '"' || stop[1] != separator)
+                break;
+            record->cells[count] = trimmed(at + 1, stop++, true);
+        } else {
+            stop = find_stop(at, end, separator);
+            if (!stop || *stop != separator)
+                break;
+            record->cells[count] = trimmed(at, stop, false);
+        }
+        used = record->cells[count].len > 0 ? count + 1 : used;
+        at = stop + 1;
+    }
+    csv->at = at;
+    record->count = count;
+    record->used = used;
+}
+
 static const char *take_record(struct csv *csv, struct record *record)
 {
     record->count = record->used = 0;
     record->start = csv->at;
     record->line = csv->line;
     for (;;) {
+        if (csv->separator != ' ')
+            take_ordinary_cells(csv, record);
         const char *fault = record->count == record->capacity ? grow(record) : NULL;
 
         if (!fault)

@@ -2,8 +2,10 @@
 #include "frame.h"
 
 #include "../text/date.h"
+#include "../text/short_number.h"
 #include "../text/words.h"
 #include "dialect.h"
+#include "known_cells.h"
 #include "nn/internal/formula_guard.h"
 #include "totals.h"
 
@@ -14,6 +16,12 @@
 #include <string.h>
 
 enum { RELEASE_BYTES = 1 << 22, TYPOS_FEW = 3, TYPOS_ONE_IN = 20, MEASUREMENTS_MIN = 13 };
+
+enum {
+    PROBE_ROWS = 1024,
+    PROBE_ONE_IN = 32,         /* of the text, if that has fewer rows */
+    KNOWN_FROM_BYTES = 1 << 14 /* a shorter text would not repay the memory for known cells */
+};
 
 #define NUMBER_BYTES "+-0123456789.,"
 
@@ -28,6 +36,8 @@ struct pass {
     uint64_t line;                          /* of the last row */
     uint64_t note_line;                     /* of the first row that looks like a footnote, or 0 */
     bool has_inner_note;                    /* other rows follow that one */
+    bool has_error_in_guess;                /* a column with `as_text` has an error cell */
+    bool has_markers;                       /* a number may stand for a missing value */
     struct csv csv;
 };
 
@@ -93,8 +103,19 @@ int nn_frame_open(struct frame *frame, const struct load *load)
     return NN_OK;
 }
 
+static void drop_guesses(struct frame *frame)
+{
+    for (size_t i = 0; i < frame->width; i++) {
+        if (frame->columns[i].as_text)
+            nn_names_close(&frame->columns[i].as_text->values);
+        free(frame->columns[i].as_text);
+        frame->columns[i].as_text = NULL;
+    }
+}
+
 void nn_frame_close(struct frame *frame)
 {
+    drop_guesses(frame);
     for (size_t i = 0; i < frame->width; i++)
         nn_names_close(&frame->columns[i].values);
     free(frame->columns);
@@ -184,6 +205,24 @@ double nn_frame_number(const struct frame *frame, const struct record *record, s
     return nn_cell_number(cell, frame->decimal, &value) ? value : nn_cell_boolean(cell);
 }
 
+static inline float count_number(struct frame *frame, struct pass *pass, size_t idx,
+                                 enum number_form form, double value)
+{
+    struct frame_column *column = &frame->columns[idx];
+
+    column->numbers++;
+    if (!column->is_not_binary)
+        column->is_not_binary = ((float)value != 0) & ((float)value != 1);
+    if (!column->is_rounded)
+        column->is_rounded = (double)(float)value != value;
+    column->forms |= 1u << form;
+    if (pass->forms[form]++ == 0 && form == NUMBER_AMBIGUOUS) {
+        pass->ambiguous_row = frame->rows;
+        pass->ambiguous_column = idx;
+    }
+    return (float)value;
+}
+
 static float parse_number(struct frame *frame, struct pass *pass, size_t idx, struct cell cell)
 {
     struct frame_column *column = &frame->columns[idx];
@@ -191,29 +230,24 @@ static float parse_number(struct frame *frame, struct pass *pass, size_t idx, st
     double value = 0;
     const struct cell bare = column->unit[0] ? without_unit(cell, column->unit) : cell;
     const enum number_form form = nn_cell_number(bare, frame->decimal, &value);
+    const int truth = form ? -1 : nn_cell_boolean(cell);
 
-    if ((!form || (markers && *markers)) && nn_cell_is_missing(cell, markers, true)) {
+    if ((pass->has_markers || (!form && truth < 0)) && nn_cell_is_missing(cell, markers, true)) {
         column->markers += cell.len > 0;
         count_cell(&column->missing, &column->first_missing, frame->rows);
         return NAN;
     }
     if (form && (isfinite((float)value) || (frame->load->is_f64 && isfinite(value)))) {
-        column->is_not_binary = column->is_not_binary || ((float)value != 0 && (float)value != 1);
-        if (column->numbers++ == 0)
+        if (column->numbers == 0)
             column->symbol = nn_cell_symbol(cell);
-        column->is_rounded |= (double)(float)value != value;
-        column->forms |= 1u << form;
-        if (pass->forms[form]++ == 0 && form == NUMBER_AMBIGUOUS) {
-            pass->ambiguous_row = frame->rows;
-            pass->ambiguous_column = idx;
-        }
+        count_number(frame, pass, idx, form, value);
         if (form == NUMBER_GROUPED)
             mark_doubt(pass, frame->rows, idx);
         return (float)value;
     }
-    if (nn_cell_boolean(cell) >= 0) {
+    if (truth >= 0) {
         count_cell(&column->booleans, &column->first_boolean, frame->rows);
-        return (float)nn_cell_boolean(cell);
+        return (float)truth;
     }
     if (!frame->load->is_matrix && nn_cell_is_error(cell, true)) {
         count_cell(&column->missing, &column->first_missing, frame->rows);
@@ -230,17 +264,24 @@ static float parse_number(struct frame *frame, struct pass *pass, size_t idx, st
     return NAN;
 }
 
+/* Where a column's reading as text is counted. */
+static struct frame_column *text_reading(struct frame *frame, size_t idx)
+{
+    return frame->columns[idx].as_text ? frame->columns[idx].as_text : &frame->columns[idx];
+}
+
 static bool is_missing_text(struct frame *frame, size_t idx, struct cell cell)
 {
+    struct frame_column *column = text_reading(frame, idx);
     const struct load *load = frame->load;
 
     if (nn_cell_is_missing(cell, load->options->csv.missing, false)) {
-        frame->columns[idx].markers += nn_cell_is_in(cell, "NA\nNaN\nnull");
+        column->markers += nn_cell_is_in(cell, "NA\nNaN\nnull");
         return true;
     }
     if (!nn_cell_is_error(cell, false))
         return false;
-    if (frame->columns[idx].errors++ == 0 && load->fit && !load->options->errors_missing) {
+    if (column->errors++ == 0 && load->fit && !load->options->errors_missing) {
         nn_note_warning(load->notes, load->path,
                         "error cells in column '%.60s' count as text; set data.csv.errors_missing",
                         nn_frame_name(frame, idx));
@@ -251,7 +292,7 @@ static bool is_missing_text(struct frame *frame, size_t idx, struct cell cell)
 
 static int parse_text(struct frame *frame, size_t idx, struct cell cell, float *out)
 {
-    struct frame_column *column = &frame->columns[idx];
+    struct frame_column *column = text_reading(frame, idx);
     char text[CELL_TEXT_MAX];
     double value;
 
@@ -276,6 +317,58 @@ static int parse_text(struct frame *frame, size_t idx, struct cell cell, float *
     return code == NAMES_NONE ? load_no_memory(frame->load) : NN_OK;
 }
 
+/* Parses a cell of a column that is text or looks like it.  Fills `known` if that is not NULL, and
+ * a further such cell would change no more than two counts. */
+static int parse_new_text(struct frame *frame, struct pass *pass, size_t idx,
+                          const struct cell *cell, struct known_cell *known, float *out)
+{
+    struct frame_column *column = &frame->columns[idx], *text = text_reading(frame, idx);
+    const uint64_t words = column->texts - column->malformed, numbers = text->numbers;
+    const uint64_t errors = text->errors;
+
+    if (column->as_text) {
+        *out = parse_number(frame, pass, idx, *cell);
+        /* Reading it as text may give a warning, which must wait until the type is certain. */
+        pass->has_error_in_guess = pass->has_error_in_guess || nn_cell_is_error(*cell, false);
+        if (pass->has_error_in_guess)
+            return NN_OK;
+    }
+    const int err = parse_text(frame, idx, *cell, out);
+    if (err || !known || isnan(*out) || text->errors > errors)
+        return err;
+    const char *value = nn_names_at(&text->values, (size_t)*out);
+    if (strlen(value) == cell->len && memcmp(value, cell->at, cell->len) == 0 &&
+        !strchr(value, '"')) {
+        *known = (struct known_cell){.text = value,
+                                     .head = known_head(cell),
+                                     .len = (uint32_t)cell->len,
+                                     .column = (uint32_t)idx,
+                                     .code = *out,
+                                     .is_number = text->numbers > numbers,
+                                     .is_word = column->texts - column->malformed > words};
+    }
+    return NN_OK;
+}
+
+static int take_text(struct frame *frame, struct pass *pass, size_t idx, const struct cell *cell,
+                     float *out)
+{
+    struct frame_column *column = &frame->columns[idx], *text = text_reading(frame, idx);
+    const bool may_be_known = frame->known && cell->len > 0 && text->values.count <= NN_CLASSES_MAX;
+    struct known_cell *known = may_be_known ? known_place(frame->known, idx, cell) : NULL;
+
+    if (!known || !known_is(known, idx, cell))
+        return parse_new_text(frame, pass, idx, cell, known, out);
+    text->numbers += known->is_number;
+    text->texts += !known->is_number;
+    if (column->as_text && known->is_word)
+        column->texts++;
+    else if (column->as_text)
+        parse_number(frame, pass, idx, *cell);
+    *out = known->code;
+    return NN_OK;
+}
+
 static int grow(struct frame *frame)
 {
     assert(frame->width > 0);
@@ -293,14 +386,44 @@ static int grow(struct frame *frame)
 static int parse_cell(struct frame *frame, struct pass *pass, const struct record *record,
                       size_t idx, float *out)
 {
-    const enum column_type type = frame->columns[idx].type;
+    const struct frame_column *column = &frame->columns[idx];
+    const struct cell *cell = &record->cells[idx];
+    struct cell of_number;
 
-    if (type == COLUMN_TEXT)
-        return parse_text(frame, idx, nn_frame_cell(frame, record, idx), out);
-    *out = type == COLUMN_SKIPPED
-               ? NAN
-               : parse_number(frame, pass, idx, nn_frame_cell(frame, record, idx));
+    *out = NAN;
+    if (column->type == COLUMN_SKIPPED)
+        return NN_OK;
+    if (numbers_has(&frame->origin.numbers, idx)) {
+        of_number = nn_frame_cell(frame, record, idx);
+        cell = &of_number;
+    }
+    if (column->type == COLUMN_TEXT || column->as_text)
+        return take_text(frame, pass, idx, cell, out);
+    *out = parse_number(frame, pass, idx, *cell);
     return NN_OK;
+}
+
+/* Takes cells such as -12.5 from column `idx` on, as parse_number would.  Returns the first column
+ * that needs parse_cell, or the width. */
+static size_t take_short_numbers(struct frame *frame, struct pass *pass,
+                                 const struct record *record, size_t idx, float *row)
+{
+    const size_t width = pass->has_markers ? idx : frame->width;
+    const char decimal = frame->decimal;
+
+    for (; idx < width; idx++) {
+        const struct frame_column *column = &frame->columns[idx];
+        const struct cell *cell = &record->cells[idx];
+        double value;
+
+        if (column->type == COLUMN_TEXT || column->as_text || column->numbers == 0)
+            break;
+        const enum number_form form = short_number(cell->at, cell->len, decimal, &value);
+        if (form == NUMBER_NONE)
+            break;
+        row[idx] = count_number(frame, pass, idx, form, value);
+    }
+    return idx;
 }
 
 /* Takes a data frame's ordinary numbers from column `idx` on, as parse_number would take their
@@ -356,7 +479,8 @@ static int parse_row(struct frame *frame, struct pass *pass, const struct record
     for (size_t i = 0; !err && i < frame->width; i++) {
         float *cells = &frame->cells[row * frame->width];
 
-        i = take_numbers(frame, record, i, cells);
+        i = frame->body.numbers ? take_numbers(frame, record, i, cells)
+                                : take_short_numbers(frame, pass, record, i, cells);
         if (i < frame->width)
             err = parse_cell(frame, pass, record, i, &cells[i]);
     }
@@ -406,7 +530,44 @@ static void track_footnotes(const struct frame *frame, struct pass *pass,
     }
 }
 
-static int run_pass(struct frame *frame, struct pass *pass)
+static void clear_counts(struct frame_column *column)
+{
+    const struct frame_column before = *column;
+
+    nn_names_close(&column->values);
+    *column = (struct frame_column){.type = before.type,
+                                    .is_answer = before.is_answer,
+                                    .detected = before.detected,
+                                    .as_text = before.as_text};
+    memcpy(column->unit, before.unit, sizeof column->unit);
+}
+
+static void begin_pass(struct frame *frame, struct pass *pass)
+{
+    const char *markers = frame->load->options->csv.missing;
+
+    *pass = (struct pass){.csv = frame->body, .has_markers = markers && *markers};
+    frame->rows = 0;
+    for (size_t i = 0; i < frame->width; i++) {
+        struct frame_column *column = &frame->columns[i];
+
+        clear_counts(column);
+        if (column->as_text)
+            clear_counts(column->as_text);
+        frame->is_direct[i] = numbers_has(&frame->origin.numbers, i) &&
+                              (column->type == COLUMN_AUTO || column->type == COLUMN_NUMBER);
+    }
+}
+
+static bool has_probed(const struct frame *frame, const struct pass *pass)
+{
+    const ptrdiff_t share = (frame->body.end - frame->body.at) / PROBE_ONE_IN;
+
+    return frame->rows == PROBE_ROWS || (frame->rows > 0 && pass->csv.at - frame->body.at >= share);
+}
+
+/* A probe reads only the first rows. */
+static int read_rows(struct frame *frame, struct pass *pass, bool is_probe)
 {
     const uint64_t limit =
         frame->totals_count > 0 ? frame->sample_count : frame->load->source->limit;
@@ -414,20 +575,8 @@ static int run_pass(struct frame *frame, struct pass *pass)
     size_t released = 0;
     int err = NN_OK;
 
-    *pass = (struct pass){.csv = frame->body};
-    frame->rows = 0;
-    for (size_t i = 0; i < frame->width; i++) {
-        struct frame_column *column = &frame->columns[i];
-        const struct frame_column before = *column;
-
-        nn_names_close(&column->values);
-        *column = (struct frame_column){
-            .type = before.type, .is_answer = before.is_answer, .detected = before.detected};
-        memcpy(column->unit, before.unit, sizeof column->unit);
-        frame->is_direct[i] = numbers_has(&frame->origin.numbers, i) &&
-                              (column->type == COLUMN_AUTO || column->type == COLUMN_NUMBER);
-    }
-    while (!err && (limit == 0 || frame->rows < limit) &&
+    begin_pass(frame, pass);
+    while (!err && (limit == 0 || frame->rows < limit) && !(is_probe && has_probed(frame, pass)) &&
            nn_frame_next(frame, &pass->csv, &record)) {
         const size_t done = (size_t)(pass->csv.at - (const char *)frame->text.at);
 
@@ -450,6 +599,17 @@ static int run_pass(struct frame *frame, struct pass *pass)
     else if (!err && frame->rows == 0)
         err = nn_origin_fail_empty(&frame->origin, "has a header but no rows");
     nn_record_close(&record);
+    return err;
+}
+
+static int run_pass(struct frame *frame, struct pass *pass)
+{
+    /* Without that memory, the pass is only slower. */
+    if (frame->text.len >= KNOWN_FROM_BYTES)
+        frame->known = calloc(KNOWN_CELLS, sizeof *frame->known);
+    const int err = read_rows(frame, pass, false);
+    free(frame->known);
+    frame->known = NULL;
     return err;
 }
 
@@ -506,25 +666,61 @@ static int settle_decimal(struct frame *frame, struct pass *pass)
     return run_pass(frame, pass);
 }
 
-/* Returns whether a column turned out to be text. */
-static bool settle_types(struct frame *frame)
+static bool is_mostly_text(const struct frame *frame, const struct frame_column *column)
 {
-    bool found = false;
+    const uint64_t words = column->texts - column->malformed +
+                           (frame->load->options->errors_missing ? 0 : column->errors);
+
+    return words > 0 && words + column->booleans > column->numbers + column->malformed;
+}
+
+/* Gives `as_text` to the columns of unknown type that look like text in the first rows. */
+static int guess_types(struct frame *frame, struct pass *pass)
+{
+    bool has_unknown = false;
+
+    for (size_t i = 0; i < frame->width; i++)
+        has_unknown |= frame->columns[i].type == COLUMN_AUTO;
+    const int err = has_unknown ? read_rows(frame, pass, true) : NN_OK;
+    for (size_t i = 0; !err && i < frame->width; i++) {
+        struct frame_column *column = &frame->columns[i];
+
+        if (column->type != COLUMN_AUTO || !is_mostly_text(frame, column))
+            continue;
+        column->as_text = malloc(sizeof *column->as_text);
+        if (!column->as_text)
+            return load_no_memory(frame->load);
+        *column->as_text = (struct frame_column){
+            .type = COLUMN_TEXT, .is_answer = column->is_answer, .detected = true};
+    }
+    return err;
+}
+
+/* Decides on the unknown types, and parses again unless the guesses were right. */
+static int settle_types(struct frame *frame, struct pass *pass)
+{
+    bool are_right = !pass->has_error_in_guess;
 
     for (size_t i = 0; i < frame->width; i++) {
         struct frame_column *column = &frame->columns[i];
-        const uint64_t words = column->texts - column->malformed +
-                               (frame->load->options->errors_missing ? 0 : column->errors);
 
         if (column->type != COLUMN_AUTO)
             continue;
-        column->type = words > 0 && words + column->booleans > column->numbers + column->malformed
-                           ? COLUMN_TEXT
-                           : COLUMN_NUMBER;
+        column->type = is_mostly_text(frame, column) ? COLUMN_TEXT : COLUMN_NUMBER;
         column->detected = true;
-        found |= column->type == COLUMN_TEXT;
+        are_right &= (column->type == COLUMN_TEXT) == (column->as_text != NULL);
+        /* The pass must not report thousands separators that only a text column has. */
+        are_right &= !column->as_text || !(column->forms & 1u << NUMBER_GROUPED);
     }
-    return found;
+    for (size_t i = 0; are_right && i < frame->width; i++) {
+        struct frame_column *as_text = frame->columns[i].as_text;
+
+        if (as_text)
+            frame->columns[i] = *as_text;
+        free(as_text);
+    }
+    drop_guesses(frame);
+    return are_right ? NN_OK : run_pass(frame, pass);
 }
 
 /* Does a short cell have a word such as Total, as in "East Total"? */
@@ -691,13 +887,15 @@ static int settle_totals(struct frame *frame, struct pass *pass)
 int nn_frame_parse(struct frame *frame)
 {
     const struct load *load = frame->load;
-    struct pass pass;
-    int err = run_pass(frame, &pass);
+    struct pass pass = {.totals = 0};
+    int err = guess_types(frame, &pass);
 
+    if (!err)
+        err = run_pass(frame, &pass);
     if (!err && !load->options->csv.decimal && frame->decimal == '.')
         err = settle_decimal(frame, &pass);
-    if (!err && settle_types(frame))
-        err = run_pass(frame, &pass);
+    if (!err)
+        err = settle_types(frame, &pass);
     if (!err)
         err = settle_totals(frame, &pass);
     if (pass.forms[NUMBER_GROUPED] > 0)

@@ -5,8 +5,9 @@
 /*
  * A parsed table: one float for each cell.
  *
- * DESIGN: a table of plain numbers is parsed in one pass, and its values become the dataset in
- * place.  Only when that pass finds decimal commas or a text column is the text parsed again.
+ * DESIGN: a table is usually parsed in one pass, and its values become the dataset in place.  A
+ * column that looks like text in the first rows is parsed both ways, and all rows decide its type.
+ * The text is parsed again if the first rows have misled, or if the pass finds decimal commas.
  * A matrix may not fit in memory, so its frame keeps only the cells of the latest row.
  */
 
@@ -35,7 +36,8 @@ struct frame_column {
     char unit[UNIT_BYTES_MAX]; /* NUMBER: what may follow each number, such as " mm" */
     const char *symbol;        /* NUMBER: the first number's % or currency sign, or NULL */
     size_t first_text, first_boolean, first_missing; /* rows */
-    struct names values;                             /* TEXT: in order of appearance */
+    struct frame_column *as_text; /* AUTO: its other reading, if it looks like text; else NULL */
+    struct names values;          /* TEXT: in order of appearance */
 };
 
 /* Must not move. */
@@ -50,7 +52,8 @@ struct frame {
     size_t width, rows, capacity;
     float
         *cells; /* (rows, width): a number, an index into `values`, or NaN if missing or invalid */
-    uint64_t *totals_lines; /* (totals_count), ascending: the rows of totals that are left out */
+    struct known_cell *known; /* of the current pass, or NULL */
+    uint64_t *totals_lines;   /* (totals_count), ascending: the rows of totals that are left out */
     size_t totals_count;
     size_t sample_count; /* the other rows, if there are such */
     char decimal;

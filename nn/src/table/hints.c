@@ -33,10 +33,16 @@ struct pair {
     float value, answer;
 };
 
+/* Of all the numbers of each column: (width) each. */
+struct ranges {
+    float *lows, *highs;
+    float *next_lows, *next_highs; /* the nearest different numbers */
+};
+
 struct survey {
     const struct frame *frame;
-    const struct number_range *ranges; /* of each column */
-    size_t answer;                     /* the first column of labels or targets, or NAMES_NONE */
+    struct ranges ranges;
+    size_t answer; /* the first column of labels or targets, or NAMES_NONE */
     bool has_classes;
     size_t classes;
     size_t rows[SAMPLE_ROWS], row_count; /* in random order */
@@ -126,18 +132,44 @@ static bool looks_like_sentinel(float value)
     return (float)nines == (float)floor(size) && (fraction == 0 || fraction > 0.89);
 }
 
-static void measure_range_without(struct survey *survey, size_t idx, float sentinel)
+/* Finds each column's lowest and highest number, apart from one that is left out for each.  All
+ * are (width).  Going by rows reads the table once, and lets the compiler vectorize. */
+static void find_extremes(const struct frame *frame, const float *not_low, const float *not_high,
+                          float *restrict low, float *restrict high)
 {
-    survey->low = INFINITY;
-    survey->high = -INFINITY;
-    for (size_t row = 0; row < survey->frame->rows; row++) {
-        const float value = cell_at(survey->frame, row, idx);
+    const size_t width = frame->width;
 
-        if (value == sentinel)
-            continue;
-        survey->low = value < survey->low ? value : survey->low;
-        survey->high = value > survey->high ? value : survey->high;
+    for (size_t i = 0; i < width; i++) {
+        low[i] = INFINITY;
+        high[i] = -INFINITY;
     }
+    for (size_t row = 0; row < frame->rows; row++) {
+        const float *cells = frame->cells + row * width;
+
+        for (size_t i = 0; i < width; i++) {
+            const float for_low = cells[i] != not_low[i] ? cells[i] : INFINITY;
+            const float for_high = cells[i] != not_high[i] ? cells[i] : -INFINITY;
+
+            low[i] = for_low < low[i] ? for_low : low[i];
+            high[i] = for_high > high[i] ? for_high : high[i];
+        }
+    }
+}
+
+/* Free `lows`, which holds all four arrays. */
+static struct ranges measure_ranges(const struct frame *frame)
+{
+    const size_t width = frame->width;
+    float *all = malloc(4 * width * sizeof *all);
+
+    if (!all)
+        return (struct ranges){.lows = NULL};
+    const struct ranges ranges = {all, all + width, all + 2 * width, all + 3 * width};
+    for (size_t i = 0; i < width; i++)
+        ranges.next_lows[i] = ranges.next_highs[i] = NAN;
+    find_extremes(frame, ranges.next_lows, ranges.next_highs, ranges.lows, ranges.highs);
+    find_extremes(frame, ranges.lows, ranges.highs, ranges.next_lows, ranges.next_highs);
+    return ranges;
 }
 
 static size_t count_value(const struct frame *frame, size_t idx, float value)
@@ -172,13 +204,15 @@ static void judge_extreme(const struct survey *survey, struct nn_hints *hints, s
  */
 static void find_sentinel(struct survey *survey, struct nn_hints *hints, size_t idx)
 {
-    const float extremes[] = {survey->ranges[idx].low, survey->ranges[idx].high};
+    const struct ranges *ranges = &survey->ranges;
+    const float extremes[] = {ranges->lows[idx], ranges->highs[idx]};
 
     for (size_t i = 0; i < 2 && extremes[0] < extremes[1] && !hints->may_have_sentinel; i++) {
         if (extremes[i] >= 0 && !looks_like_sentinel(extremes[i]))
             continue;
         hints->sentinel = extremes[i];
-        measure_range_without(survey, idx, extremes[i]);
+        survey->low = i == 0 ? ranges->next_lows[idx] : extremes[0];
+        survey->high = i == 0 ? extremes[1] : ranges->next_highs[idx];
         judge_extreme(survey, hints, idx);
         if (hints->has_sentinel)
             return;
@@ -528,13 +562,16 @@ static float find_answer(struct survey *survey, const struct nn_profile *profile
     return survey->count > 0 ? survey->pairs[survey->count / 2].value : 0;
 }
 
-int nn_hints_add(struct nn_profile *profile, const struct frame *frame,
-                 const struct number_range *ranges)
+int nn_hints_add(struct nn_profile *profile, const struct frame *frame)
 {
     struct survey *survey = calloc(1, sizeof *survey);
+    const struct ranges ranges = measure_ranges(frame);
 
-    if (!survey)
+    if (!survey || !ranges.lows) {
+        free(survey);
+        free(ranges.lows);
         return load_no_memory(frame->load);
+    }
     survey->frame = frame;
     survey->ranges = ranges;
     survey->answer = NAMES_NONE;
@@ -554,6 +591,7 @@ int nn_hints_add(struct nn_profile *profile, const struct frame *frame,
         else
             describe_numbers(survey, column, i, pivot);
     }
+    free(ranges.lows);
     free(survey);
     return NN_OK;
 }

@@ -9,17 +9,10 @@
 /* From this size on, a float stands for several integers. */
 #define HINTS_ROUNDED_MIN 0x1p24f
 
-/* Of all the numbers of a column. */
-struct number_range {
-    float low, high;
-};
-
 /* Whether a column with this name, such as "zip" or "storeId", holds codes. */
 bool nn_hints_is_code_name(const char *name);
 
-/* Fills the hints of a profile whose other members describe this parsed frame.  `ranges` has an
- * entry for each column. */
-int nn_hints_add(struct nn_profile *profile, const struct frame *frame,
-                 const struct number_range *ranges);
+/* Fills the hints of a profile whose other members describe this parsed frame.  */
+int nn_hints_add(struct nn_profile *profile, const struct frame *frame);
 
 #endif

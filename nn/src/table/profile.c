@@ -101,8 +101,11 @@ static size_t count_spellings(const struct frame *frame, size_t idx, size_t limi
 
 /* ---------- columns ---------- */
 
+/* Of a column with fractions, only `distinct` is known. */
 struct number_counts {
-    struct number_range range;
+    struct {
+        float low, high;
+    } range;
     size_t count, distinct;
     bool are_whole;
     bool count_rows; /* each is one more than the one above it */
@@ -128,6 +131,8 @@ static struct number_counts scan_numbers(const struct frame *frame, size_t idx, 
         out.are_whole = out.are_whole && value == floorf(value);
         if (seen.count < (out.are_whole ? limit : FRACTIONS_COUNTED))
             add_key(&seen, key_of(value));
+        else if (!out.are_whole)
+            break;
     }
     out.distinct = seen.count;
     free(seen.slots);
@@ -168,8 +173,7 @@ static bool is_identifier(const struct frame *frame, size_t idx,
     return are_years ? is_key && frame->header.present : is_key || is_serial;
 }
 
-static struct number_range describe_numbers(struct nn_column *out, const struct frame *frame,
-                                            size_t idx)
+static void describe_numbers(struct nn_column *out, const struct frame *frame, size_t idx)
 {
     const char *name = nn_frame_name(frame, idx);
     const bool may_be_unnamed_key = idx == 0 && !frame->header.present;
@@ -185,7 +189,6 @@ static struct number_range describe_numbers(struct nn_column *out, const struct 
                 : numbers.are_whole              ? NN_COLUMN_INTEGER
                                                  : NN_COLUMN_REAL;
     out->is_identifier = is_identifier(frame, idx, &numbers);
-    return numbers.range;
 }
 
 static void describe_text(struct nn_column *out, const struct frame *frame, size_t idx)
@@ -202,8 +205,7 @@ static void describe_text(struct nn_column *out, const struct frame *frame, size
                          (2 * out->distinct > present || out->distinct > NN_CATEGORIES_MAX);
 }
 
-/* Sets *range if the column is numeric. */
-static struct nn_column describe(const struct frame *frame, size_t idx, struct number_range *range)
+static struct nn_column describe(const struct frame *frame, size_t idx)
 {
     const struct frame_column *column = &frame->columns[idx];
     struct nn_column out = {.missing = column->missing, .is_answer = column->is_answer};
@@ -213,7 +215,7 @@ static struct nn_column describe(const struct frame *frame, size_t idx, struct n
     if (column->type == COLUMN_TEXT)
         describe_text(&out, frame, idx);
     else
-        *range = describe_numbers(&out, frame, idx);
+        describe_numbers(&out, frame, idx);
     const char *name = nn_frame_name(frame, idx);
     const bool is_index =
         (idx == 0 && frame->header.has_index) ||
@@ -227,11 +229,9 @@ static struct nn_column describe(const struct frame *frame, size_t idx, struct n
 
 static bool may_be_answer(const struct frame *frame, size_t idx, bool classes_only)
 {
-    struct number_range range;
-
     if (idx >= frame->width)
         return false;
-    const struct nn_column column = describe(frame, idx, &range);
+    const struct nn_column column = describe(frame, idx);
     return !column.is_answer && !column.is_identifier && column.distinct > 1 &&
            (!classes_only || nn_column_has_classes(&column, frame->rows));
 }
@@ -240,8 +240,7 @@ size_t nn_profile_likely_answer(const struct frame *frame)
 {
     static const char *const usual[] = {"label",    "labels",    "target",  "outcome",
                                         "survived", "diagnosis", "species", "class"};
-    struct number_range range;
-    const size_t first = describe(frame, 0, &range).is_identifier, last = frame->width - 1;
+    const size_t first = describe(frame, 0).is_identifier, last = frame->width - 1;
 
     for (size_t i = 0; i < sizeof usual / sizeof *usual; i++) {
         const size_t idx = nn_names_find(&frame->header.names, usual[i]);
@@ -288,13 +287,12 @@ static int describe_all(struct nn_profile *out, const struct frame *frame)
                               : NAMES_NONE;
     struct nn_profile profile = {.rows = frame->rows,
                                  .columns = calloc(frame->width + 1, sizeof *profile.columns)};
-    struct number_range *ranges = calloc(frame->width + 1, sizeof *ranges);
-    bool has_memory = profile.columns && ranges;
+    bool has_memory = profile.columns != NULL;
 
     for (size_t i = 0; has_memory && i < frame->width; i++) {
         struct nn_column *column = &profile.columns[profile.count++];
 
-        *column = describe(frame, i, &ranges[i]);
+        *column = describe(frame, i);
         column->is_answer |= i == likely;
         column->is_uncalculated = nn_origin_lists(frame->origin.uncalculated, i);
         column->has_categories = numbers_is_category(&frame->origin.numbers, i);
@@ -304,9 +302,7 @@ static int describe_all(struct nn_profile *out, const struct frame *frame)
     profile.has_error_cells = frame->has_error_cells;
     profile.is_workbook = frame->origin.format == ORIGIN_WORKBOOK;
     profile.is_json = frame->origin.format == ORIGIN_JSON;
-    const int err =
-        has_memory ? nn_hints_add(&profile, frame, ranges) : load_no_memory(frame->load);
-    free(ranges);
+    const int err = has_memory ? nn_hints_add(&profile, frame) : load_no_memory(frame->load);
     if (err)
         nn_profile_close(&profile);
     else

@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: MIT */
 #include "cell.h"
 
+#include "short_number.h"
+
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { DIGITS_EXACT = 15, DIGITS_MAX = 400, GROUP = 3, EXPONENT_MAX = 100000 };
+enum { DIGITS_MAX = 400, GROUP = NUMBER_GROUP_DIGITS, EXPONENT_MAX = 100000 };
 
 struct cell nn_cell_of(const char *text)
 {
@@ -17,7 +19,9 @@ bool nn_cell_next(const char **list, struct cell *item)
 {
     if (!*list || **list == '\0')
         return false;
-    *item = (struct cell){.at = *list, .len = strcspn(*list, "\n")};
+    *item = (struct cell){.at = *list};
+    while (item->at[item->len] != '\n' && item->at[item->len] != '\0')
+        item->len++;
     *list += item->len + (item->at[item->len] == '\n');
     return true;
 }
@@ -30,6 +34,11 @@ char *nn_cell_text(struct cell cell, char out[CELL_TEXT_MAX])
         cell.len = CELL_TEXT_MAX - 1;
         while (cell.len > 0 && (cell.at[cell.len] & 0xc0) == 0x80)
             cell.len--;
+    }
+    if (cell.len > 0 && !(cell.quoted && memchr(cell.at, '"', cell.len))) {
+        memcpy(out, cell.at, cell.len);
+        out[cell.len] = '\0';
+        return out;
     }
     for (size_t i = 0; i < cell.len; i++) {
         out[len++] = cell.at[i];
@@ -44,45 +53,14 @@ static bool is_digit(char c)
     return c >= '0' && c <= '9';
 }
 
-/* The common case, such as -12.5.  Both operands of the division are exact, so the quotient is
- * correctly rounded (Clinger, "How to read floating point numbers accurately"). */
-static enum number_form parse_short(struct cell cell, char decimal, double *out)
-{
-    static const double powers[DIGITS_EXACT + 1] = {1e0, 1e1, 1e2,  1e3,  1e4,  1e5,  1e6,  1e7,
-                                                    1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15};
-    static const double signs[2] = {1, -1};
-    const bool negative = cell.at[0] == '-';
-    const char *first = cell.at + negative, *end = cell.at + cell.len, *mark = NULL;
-    int64_t digits = 0;
-
-    if (end - first > DIGITS_EXACT)
-        return NUMBER_NONE;
-    for (const char *at = first; at < end; at++) {
-        if (is_digit(*at))
-            digits = digits * 10 + (*at - '0');
-        else if (*at == decimal && !mark)
-            mark = at;
-        else
-            return NUMBER_NONE;
-    }
-    if (end - first == (mark != NULL))
-        return NUMBER_NONE;
-    *out = signs[negative] * (double)digits;
-    if (!mark)
-        return NUMBER_WHOLE;
-    *out /= powers[end - mark - 1];
-    return end - mark - 1 == GROUP && mark > first && mark - first <= GROUP && *first != '0'
-               ? NUMBER_AMBIGUOUS
-               : NUMBER_DECIMAL;
-}
-
 /* Consumes one of the listed prefixes, none of which starts with a digit. */
 static bool take(struct cell *rest, const char *list)
 {
     struct cell word;
 
     while (rest->len > 0 && !is_digit(*rest->at) && nn_cell_next(&list, &word)) {
-        if (word.len <= rest->len && memcmp(rest->at, word.at, word.len) == 0) {
+        if (*word.at == *rest->at && word.len <= rest->len &&
+            memcmp(rest->at, word.at, word.len) == 0) {
             rest->at += word.len;
             rest->len -= word.len;
             return true;
@@ -170,6 +148,13 @@ static double value_of(struct digits *digits)
     const int size = abs(digits->exponent);
     char *to = digits->text + digits->len;
 
+    if (digits->len <= NUMBER_DIGITS_MAX && digits->exponent <= 0 && size <= NUMBER_SCALE_MAX) {
+        uint64_t whole = 0;
+
+        for (size_t i = 0; i < digits->len; i++)
+            whole = 10 * whole + (uint64_t)(digits->text[i] - '0');
+        return nn_number_scaled(whole, (size_t)size);
+    }
     *to++ = 'e';
     *to++ = digits->exponent < 0 ? '-' : '+';
     for (int unit = size < 100 ? 10 : 10 * EXPONENT_MAX; unit > 0; unit /= 10)
@@ -213,7 +198,7 @@ enum number_form nn_cell_number(struct cell cell, char decimal, double *out)
 {
     if (cell.len == 0 || cell.len > DIGITS_MAX || (cell.at[0] >= 'A' && cell.at[0] <= 'z'))
         return NUMBER_NONE;
-    const enum number_form form = parse_short(cell, decimal, out);
+    const enum number_form form = short_number(cell.at, cell.len, decimal, out);
     return form != NUMBER_NONE ? form : parse_any(cell, decimal, out);
 }
 
@@ -261,7 +246,15 @@ bool nn_cell_is_in(struct cell cell, const char *list)
 
 int nn_cell_boolean(struct cell cell)
 {
-    return nn_cell_is_in(cell, "true\nyes") ? 1 : nn_cell_is_in(cell, "false\nno") ? 0 : -1;
+    /* Each word has a different length, so one comparison suffices. */
+    static const char words[][BYTES_AT_ONCE] = {"", "", "no", "yes", "true", "false"};
+    static const int values[] = {-1, -1, 0, 1, 1, 0};
+
+    if (cell.len == 0 || cell.len >= sizeof values / sizeof *values)
+        return -1;
+    const uint64_t case_bits = bytes_all('a' - 'A') >> 8 * (BYTES_AT_ONCE - cell.len);
+    const uint64_t in_lower_case = bytes_load_few(cell.at, cell.len) | case_bits;
+    return in_lower_case == bytes_load(words[cell.len]) ? values[cell.len] : -1;
 }
 
 bool nn_cell_is_missing(struct cell cell, const char *markers, bool numeric)
