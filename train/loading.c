@@ -30,7 +30,7 @@ struct nn_image_options loading_images(const struct config_image *image)
     const int background = config_choice(CONFIG_BACKGROUNDS, image->background);
 
     return (struct nn_image_options){
-        .pixels = {image->black, image->white, (enum nn_background)background},
+        .pixels = {image->black, image->white, (enum nn_background)background, image->scale_jpeg},
         .skip_bad = image->skip_bad};
 }
 

@@ -71,7 +71,7 @@ static void set_defaults(struct config *config)
         .data = {.deviation = 1,
                  .impute = true,
                  .check_values = true,
-                 .image = {.check = true, .background = "white"},
+                 .image = {.check = true, .scale_jpeg = true, .background = "white"},
                  .encoding = {.kind = "basic",
                               .bins = 16,
                               .vocabulary = 2000,

@@ -132,6 +132,7 @@ struct config_image {
     char suffixes[CONFIG_LIST_MAX];
     bool skip_bad;                    /* false */
     bool check;                       /* refuse scrambled, blank and identical images; true */
+    bool scale_jpeg;                  /* decode large JPEG files at a reduced size; true */
     double black, white;              /* both 0: by the type of the samples */
     char background[CONFIG_NAME_MAX]; /* "white" */
 };

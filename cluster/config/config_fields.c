@@ -80,6 +80,7 @@ const struct config_field config_fields[CONFIG_FIELDS] = {
     {FIELD("data.image.suffixes", FIELD_LIST, data.image.suffixes)},
     {FIELD("data.image.skip_bad", FIELD_BOOL, data.image.skip_bad)},
     {FIELD("data.image.check", FIELD_BOOL, data.image.check)},
+    {FIELD("data.image.scale_jpeg", FIELD_BOOL, data.image.scale_jpeg)},
     {FIELD("data.image.black", FIELD_REAL, data.image.black), .low = -1e39, .high = 1e39},
     {FIELD("data.image.white", FIELD_REAL, data.image.white), .low = -1e39, .high = 1e39},
     {FIELD("data.image.background", FIELD_ONE, data.image.background),

@@ -57,6 +57,7 @@ static const struct old_default {
     {1, "train.outer.lr", "1", LOCAL},
     {1, "train.outer.nesterov", "false", LOCAL},
     {1, "cluster.use_all_nodes", .value = "false"},
+    {2, "data.image.scale_jpeg", .value = "false"},
     {2, "model.math", "\"standard\"", WITH("model", NULL)},
 };
 

@@ -43,7 +43,14 @@ ADDED_SINCE_0_1_0 = {
             "check": False,
             "layout": "basic",
         },
-        "image": {"skip_bad": False, "check": False, "black": 0, "white": 0, "background": "white"},
+        "image": {
+            "skip_bad": False,
+            "check": False,
+            "scale_jpeg": False,
+            "black": 0,
+            "white": 0,
+            "background": "white",
+        },
     },
     "train": {
         "codec": "f32",

@@ -321,7 +321,7 @@ foreach(case targets logits scales no_false_alarms channels_last scrambled_pixel
   gradwire_script_test(NAME e2e_setting_checks_${case} TIMEOUT 180 LABELS e2e
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/setting_checks.py ${case})
 endforeach()
-foreach(case pixels bad_files contrast layouts vanishing_classes tables progress cache)
+foreach(case pixels large_jpegs bad_files contrast layouts vanishing_classes tables progress cache)
   gradwire_script_test(NAME e2e_photos_${case} TIMEOUT 180 LABELS e2e
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/photos.py ${case})
 endforeach()

@@ -11,6 +11,7 @@ import resource
 import shutil
 import struct
 import subprocess
+from unittest import mock
 
 import numpy as np
 from gradwire import COORDINATOR, PATIENCE, main
@@ -168,6 +169,30 @@ def pixels():
     assert (values["a.tif"] == np.round((signed + 1000) / 7).clip(0, 255)).all()
     assert (values["a.tif"] == values["b.tif"]).all()
     assert (values["c.png"] == by_pillow(files["c.png"], "black")).all()
+
+
+def large_jpegs():
+    """They are scaled while they are decoded, and still give the mean of their pixels, on any CPU."""
+    coarse = Image.fromarray(RNG.integers(0, 256, (HEIGHT // 2, WIDTH // 2, 3), "u1"))
+    files = {}
+    for factor, options in ((5, {}), (9, {"progressive": True}), (17, {"subsampling": 0}), (40, {"subsampling": 1})):
+        large = coarse.resize((WIDTH * factor, HEIGHT * factor), Image.BICUBIC)
+        for orientation, stored in ((1, large), (3, large), (6, large.transpose(Image.ROTATE_90))):
+            exif = Image.Exif()
+            exif[0x112] = orientation
+            files[f"{factor}-{orientation}.jpg"] = saved(stored, "jpeg", exif=exif, **options)
+        files[f"{factor}-cmyk.jpg"] = saved(large.convert("CMYK"), "jpeg")
+    with mock.patch.dict(os.environ, GRADWIRE_CACHE="off"):
+        scaled, whole = loaded(files), loaded(files, scale_jpeg=False)
+        with mock.patch.dict(os.environ, JSIMD_FORCENONE="1"):
+            without_simd = loaded(files)
+    for name, content in files.items():
+        expected = np.asarray(Image.fromarray(by_pillow(content)).resize((WIDTH, HEIGHT), Image.BOX))
+        assert np.abs(whole[name] - expected).max() <= 1, name
+        error = np.abs(scaled[name] - whole[name]).mean()
+        assert error < 1.5, (name, error)
+        assert (scaled[name] == without_simd[name]).all(), name
+    assert (scaled["5-1.jpg"] != whole["5-1.jpg"]).any(), "it was not scaled"
 
 
 def bad_files():
@@ -429,4 +454,4 @@ def progress():
 
 if __name__ == "__main__":
     main({case.__name__: in_new_directory(case) for case in (
-        pixels, bad_files, contrast, layouts, vanishing_classes, tables, progress, cache)})
+        pixels, large_jpegs, bad_files, contrast, layouts, vanishing_classes, tables, progress, cache)})

@@ -12,7 +12,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
     enum { HEIGHT = 5, WIDTH = 7, PLANE = HEIGHT * WIDTH, PIXELS_MAX = 1 << 14 };
     struct nn_error error = {.key = ""};
-    const struct image_request request = {"fuzz", bytes, len, .pixels_max = PIXELS_MAX,
+    const struct image_request request = {"fuzz",
+                                          bytes,
+                                          len,
+                                          .pixels = {.scales_jpeg = len % 2},
+                                          .wanted = {3, HEIGHT, WIDTH},
+                                          .pixels_max = PIXELS_MAX,
                                           .error = &error};
     uint8_t resized[3 * PLANE];
     struct image image;
@@ -22,7 +27,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
         return 0;
     }
     assert(nn_data_is_image(bytes, len));
-    assert((uint64_t)image.height * image.width <= PIXELS_MAX);
+    assert((uint64_t)image.file_height * image.file_width <= PIXELS_MAX);
     assert(image.traits.low <= image.traits.high);
     if (nn_image_resize(&image, (struct nn_shape){3, HEIGHT, WIDTH}, resized) == NN_OK)
         assert(nn_image_has_color(&image) || memcmp(resized, resized + PLANE, PLANE) == 0);

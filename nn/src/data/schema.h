@@ -82,6 +82,7 @@ static inline bool nn_pixels_are_valid(const struct nn_pixels *pixels)
            pixels->background <= NN_BACKGROUND_BLACK;
 }
 
+/* Scaling JPEG files changes the pixels too little to count. */
 static inline bool nn_pixels_are_equal(const struct nn_pixels *a, const struct nn_pixels *b)
 {
     return a->black == b->black && a->white == b->white && a->background == b->background;

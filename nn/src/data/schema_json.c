@@ -49,6 +49,8 @@ static json_t *pack_scaling(const struct scaling *scaling)
 /* The default is left out, so that released schemas keep their text. */
 static bool add_pixels(json_t *root, const struct nn_pixels *pixels)
 {
+    if (pixels->scales_jpeg && json_object_set_new(root, "scales_jpeg", json_true()))
+        return false;
     return nn_pixels_are_equal(pixels, &(struct nn_pixels){.black = 0}) ||
            json_object_set_new(root, "pixels",
                                json_pack("{sf sf ss}", "black", pixels->black, "white",
@@ -320,10 +322,12 @@ static bool unpack_columns(struct nn_schema *schema, const json_t *list)
     return count == 0 || (nn_schema_table_inputs(schema) == schema->inputs && scaled > 0);
 }
 
-static bool unpack_pixels(struct nn_pixels *pixels, json_t *object)
+static bool unpack_pixels(struct nn_pixels *pixels, const json_t *root)
 {
+    json_t *object = json_object_get(root, "pixels");
     const char *background = backgrounds[0];
 
+    pixels->scales_jpeg = json_is_true(json_object_get(root, "scales_jpeg"));
     if (object && json_unpack(object, "{sF sF ss}", "black", &pixels->black, "white",
                               &pixels->white, "background", &background))
         return false;
@@ -351,7 +355,7 @@ static bool unpack(struct nn_schema *schema, json_t *root)
     schema->is_robust = version == VERSION_ROBUST;
     return (version == VERSION_BASIC || schema->is_robust) && inputs > 0 &&
            strchr(".,", decimal[0]) && schema->split.fraction >= 0 && schema->split.fraction < 1 &&
-           unpack_pixels(&schema->pixels, json_object_get(root, "pixels")) &&
+           unpack_pixels(&schema->pixels, root) &&
            unpack_names(&schema->answers, json_object_get(root, "answers")) &&
            unpack_names(&schema->classes, json_object_get(root, "classes")) &&
            unpack_scaling(&schema->features, json_object_get(root, "features")) &&

@@ -75,40 +75,59 @@ bool nn_image_has_color(const struct image *image)
     return false;
 }
 
-/* The overlap of pixel `from` of `count` with pixel `to` of `size`, in 1 / (count size) of an axis.
- */
-static uint64_t overlap(uint64_t from, uint64_t count, uint64_t to, uint64_t size)
-{
-    const uint64_t a = from * size, b = to * count;
+/* The image's pixels under one resized pixel, along one axis.  Lengths are in a unit of which the
+ * file's side has as many as its pixels times the resized ones. */
+struct span {
+    uint64_t start, end;
+    uint64_t pixel_len;   /* of one of the image's */
+    uint64_t first, stop; /* those pixels */
+};
 
-    return (a + size < b + count ? a + size : b + count) - (a > b ? a : b);
+/* Of resized pixel `idx` of `size`.  `margin` and `file_size` count the file's pixels. */
+static struct span span_of(const struct image *image, uint64_t margin, uint64_t file_size,
+                           uint64_t idx, uint64_t size)
+{
+    const uint64_t start = margin * size + idx * file_size, end = start + file_size;
+    const uint64_t pixel_len = image->divisor * size;
+
+    return (struct span){start, end, pixel_len, start / pixel_len, (end - 1) / pixel_len + 1};
 }
 
-/* Sums the source rows under output row y into sums (image width, COLORS). */
-static void sum_rows(const struct image *image, uint64_t y, uint32_t height, uint64_t *sums)
+static uint32_t overlap(const struct span *span, uint64_t pixel)
 {
-    memset(sums, 0, (size_t)image->width * COLORS * sizeof *sums);
-    for (uint64_t row = y * image->height / height; row * height < (y + 1) * image->height; row++) {
-        const uint64_t weight = overlap(row, image->height, y, height);
+    const uint64_t start = pixel * span->pixel_len, end = start + span->pixel_len;
+
+    return (uint32_t)((end < span->end ? end : span->end) -
+                      (start > span->start ? start : span->start));
+}
+
+/* Sums the span's rows into sums (image width, PIXEL).  The weights add up to the file's height, so
+ * 32 bits suffice. */
+static void sum_rows(const struct image *image, const struct span *rows, uint32_t *restrict sums)
+{
+    const ptrdiff_t width = image->width, right = image->right;
+
+    memset(sums, 0, (size_t)width * PIXEL * sizeof *sums);
+    for (uint64_t row = rows->first; row < rows->stop; row++) {
+        const uint32_t weight = overlap(rows, row);
         const uint8_t *start = image->pixels + image->origin + (ptrdiff_t)row * image->down;
 
-        for (ptrdiff_t x = 0; x < image->width; x++) {
-            for (int c = 0; c < COLORS; c++)
-                sums[x * COLORS + c] += weight * start[x * image->right + c];
+        for (ptrdiff_t x = 0; x < width; x++) {
+            for (int c = 0; c < PIXEL; c++) /* with the fourth, a pixel is one vector */
+                sums[x * PIXEL + c] += weight * start[x * right + c];
         }
     }
 }
 
-static void write_pixel(const struct image *image, const uint64_t *sums, uint64_t x,
+static void write_pixel(const struct image *image, const uint32_t *sums, const struct span *columns,
                         struct nn_shape shape, uint8_t *out)
 {
-    const uint64_t area = (uint64_t)image->height * image->width;
+    const uint64_t area = (uint64_t)image->file_height * image->file_width;
     uint64_t rgb[COLORS] = {0};
 
-    for (uint64_t at = x * image->width / shape.width; at * shape.width < (x + 1) * image->width;
-         at++) {
+    for (uint64_t at = columns->first; at < columns->stop; at++) {
         for (size_t c = 0; c < COLORS; c++)
-            rgb[c] += overlap(at, image->width, x, shape.width) * sums[at * COLORS + c];
+            rgb[c] += (uint64_t)overlap(columns, at) * sums[at * PIXEL + c];
     }
     assert(area > 0);
     if (shape.channels == 1)
@@ -119,15 +138,21 @@ static void write_pixel(const struct image *image, const uint64_t *sums, uint64_
 
 int nn_image_resize(const struct image *image, struct nn_shape shape, uint8_t *out)
 {
-    uint64_t *sums = malloc((size_t)image->width * COLORS * sizeof *sums);
+    uint32_t *sums = malloc((size_t)image->width * PIXEL * sizeof *sums);
+    struct span *columns = malloc(shape.width * sizeof *columns);
+    const bool has_memory = sums && columns;
 
-    if (!sums)
-        return NN_ENOMEM;
-    for (uint32_t y = 0; y < shape.height; y++) {
-        sum_rows(image, y, shape.height, sums);
+    assert(image->file_height <= UINT32_MAX / UINT8_MAX);
+    for (uint32_t x = 0; has_memory && x < shape.width; x++)
+        columns[x] = span_of(image, image->left, image->file_width, x, shape.width);
+    for (uint32_t y = 0; has_memory && y < shape.height; y++) {
+        const struct span rows = span_of(image, image->top, image->file_height, y, shape.height);
+
+        sum_rows(image, &rows, sums);
         for (uint32_t x = 0; x < shape.width; x++)
-            write_pixel(image, sums, x, shape, out++);
+            write_pixel(image, sums, &columns[x], shape, out++);
     }
+    free(columns);
     free(sums);
-    return NN_OK;
+    return has_memory ? NN_OK : NN_ENOMEM;
 }

@@ -18,6 +18,9 @@ struct image_traits {
 struct image {
     uint8_t *pixels;
     uint32_t height, width;
+    uint32_t file_height, file_width;
+    uint32_t divisor;   /* a pixel stands for so many of the file's along each side */
+    uint32_t top, left; /* of the file's pixels, by which the first row and column overhang it */
     ptrdiff_t origin, down, right; /* in bytes: pixel (y, x) is at origin + y down + x right */
     struct image_traits traits;
 };
@@ -27,7 +30,8 @@ struct image_request {
     const uint8_t *bytes;
     size_t len;
     struct nn_pixels pixels;
-    uint32_t pixels_max; /* at most NN_PIXELS_MAX */
+    struct nn_shape wanted; /* to which it will be resized; only for pixels.scales_jpeg */
+    uint32_t pixels_max;    /* at most NN_PIXELS_MAX */
     struct nn_error *error;
     const struct nn_image_options *options; /* for may_allocate; or NULL */
 };

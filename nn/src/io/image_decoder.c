@@ -31,6 +31,12 @@ int nn_image_check_support(const char *path, struct nn_error *error)
 int nn_image_allocate(struct image *image, const struct image_request *request, uint32_t height,
                       uint32_t width)
 {
+    return nn_image_allocate_scaled(image, request, height, width, 1);
+}
+
+int nn_image_allocate_scaled(struct image *image, const struct image_request *request,
+                             uint32_t height, uint32_t width, uint32_t divisor)
+{
     const uint64_t pixels = (uint64_t)height * width;
 
     if (pixels == 0 || pixels > request->pixels_max) {
@@ -46,10 +52,14 @@ int nn_image_allocate(struct image *image, const struct image_request *request, 
                   "has %u x %u pixels; the limit is %d a side", width, height, SIDE_MAX);
         return NN_EFORMAT;
     }
-    *image = (struct image){.pixels = calloc(pixels, IMAGE_PIXEL),
-                            .height = height,
-                            .width = width,
-                            .down = (ptrdiff_t)width * IMAGE_PIXEL,
+    const uint32_t rows = (height - 1) / divisor + 1, columns = (width - 1) / divisor + 1;
+    *image = (struct image){.pixels = calloc((size_t)rows * columns, IMAGE_PIXEL),
+                            .height = rows,
+                            .width = columns,
+                            .file_height = height,
+                            .file_width = width,
+                            .divisor = divisor,
+                            .down = (ptrdiff_t)columns * IMAGE_PIXEL,
                             .right = IMAGE_PIXEL};
     return image->pixels ? NN_OK : file_no_memory(request->error, request->path);
 }
@@ -134,6 +144,9 @@ void nn_image_orient(struct image *image, unsigned orientation)
         *image = (struct image){.pixels = image->pixels,
                                 .height = image->width,
                                 .width = image->height,
+                                .file_height = image->file_width,
+                                .file_width = image->file_height,
+                                .divisor = image->divisor,
                                 .down = image->right,
                                 .right = image->down,
                                 .traits = image->traits};
@@ -141,10 +154,12 @@ void nn_image_orient(struct image *image, unsigned orientation)
     if (flips == 1 || flips == 2) {
         image->origin += image->right * (image->width - 1);
         image->right = -image->right;
+        image->left = image->width * image->divisor - image->file_width;
     }
     if (flips >= 2) {
         image->origin += image->down * (image->height - 1);
         image->down = -image->down;
+        image->top = image->height * image->divisor - image->file_height;
     }
 }
 

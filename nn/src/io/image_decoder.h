@@ -20,6 +20,10 @@ int nn_tiff_decode(struct image *image, const struct image_request *request);
 int nn_image_allocate(struct image *image, const struct image_request *request, uint32_t height,
                       uint32_t width);
 
+/* The same with one pixel for each square of `divisor` by `divisor`, and for parts of those. */
+int nn_image_allocate_scaled(struct image *image, const struct image_request *request,
+                             uint32_t height, uint32_t width, uint32_t divisor);
+
 /* Reduces samples of more than 8 bits, and records their range. */
 struct image_levels {
     double black, gain;

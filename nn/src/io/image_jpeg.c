@@ -3,6 +3,7 @@
  * a harmless one would hide that the file is cut. */
 #include "image_decoder.h"
 
+#include <assert.h>
 #include <setjmp.h>
 #include <stdio.h>
 
@@ -11,6 +12,12 @@
 #include <jerror.h>
 
 enum { SCANS_MAX = 500 }; /* each scan of a progressive file is a pass over the whole image */
+
+enum {
+    DIVISOR_MAX = 8,
+    OVERSAMPLING = 2, /* pixels along each side of a resized one, so that it is still their mean */
+    UNTURNED_MAX = 4  /* higher orientations exchange height and width */
+};
 
 struct reader {
     const struct image_request *request;
@@ -52,6 +59,21 @@ static void on_progress(j_common_ptr jpeg)
         fail(reader, "more than 500 scans");
 }
 
+/* libjpeg reduces by 2, 4 and 8 within its inverse transform, in integers. */
+static uint32_t choose_divisor(const struct reader *reader, unsigned orientation)
+{
+    const struct nn_shape wanted = reader->request->wanted;
+    const bool is_turned = orientation > UNTURNED_MAX;
+    const uint64_t height = OVERSAMPLING * (uint64_t)(is_turned ? wanted.width : wanted.height);
+    const uint64_t width = OVERSAMPLING * (uint64_t)(is_turned ? wanted.height : wanted.width);
+    uint32_t divisor = reader->request->pixels.scales_jpeg ? DIVISOR_MAX : 1;
+
+    while (divisor > 1 && (reader->jpeg.image_height < divisor * height ||
+                           reader->jpeg.image_width < divisor * width))
+        divisor /= 2;
+    return divisor;
+}
+
 /* May jump out of libjpeg to read_guarded. */
 static int read_pixels(struct image *image, struct reader *reader)
 {
@@ -62,13 +84,19 @@ static int read_pixels(struct image *image, struct reader *reader)
     jpeg->progress = &reader->progress;
     jpeg_mem_src(jpeg, request->bytes, request->len);
     jpeg_read_header(jpeg, TRUE);
-    const int err = nn_image_allocate(image, request, jpeg->image_height, jpeg->image_width);
+    const unsigned orientation = nn_image_exif_orientation(request->bytes, request->len);
+    jpeg->scale_num = 1;
+    jpeg->scale_denom = choose_divisor(reader, orientation);
+    const int err = nn_image_allocate_scaled(image, request, jpeg->image_height, jpeg->image_width,
+                                             jpeg->scale_denom);
     if (err)
         return err;
     const bool cmyk = jpeg->out_color_space == JCS_CMYK; /* stored inverted */
     if (!cmyk)
         jpeg->out_color_space = JCS_EXT_RGBX;
     jpeg_start_decompress(jpeg);
+    assert(jpeg->output_height == image->height);
+    assert(jpeg->output_width == image->width);
     while (jpeg->output_scanline < image->height) {
         uint8_t *row = image->pixels + (ptrdiff_t)jpeg->output_scanline * image->down;
 
@@ -77,7 +105,7 @@ static int read_pixels(struct image *image, struct reader *reader)
     jpeg_finish_decompress(jpeg);
     if (cmyk)
         nn_image_from_cmyk(image);
-    nn_image_orient(image, nn_image_exif_orientation(request->bytes, request->len));
+    nn_image_orient(image, orientation);
     return NN_OK;
 }
 

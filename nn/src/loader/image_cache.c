@@ -76,8 +76,9 @@ static bool choose_path(struct image_cache *cache)
 void nn_image_cache_open(struct image_cache *cache, const struct load *load, struct nn_shape shape,
                          const struct nn_pixels *pixels, size_t capacity)
 {
-    const double settings[] = {VERSION,       shape.channels, shape.height,      shape.width,
-                               pixels->black, pixels->white,  pixels->background};
+    const double settings[] = {
+        VERSION,       shape.channels, shape.height,       shape.width,
+        pixels->black, pixels->white,  pixels->background, pixels->scales_jpeg};
     const char *dir = load->options->images.cache;
 
     *cache =

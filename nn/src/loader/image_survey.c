@@ -38,7 +38,12 @@ static bool open_part(struct image *image, const struct image_list *list, size_t
         nn_image_list_path(list, i, path);
         if (file_load_path(&file, path, NULL))
             continue;
-        const struct image_request request = {path, file.at, file.len, .pixels_max = NN_PIXELS_MAX};
+        const struct image_request request = {path,
+                                              file.at,
+                                              file.len,
+                                              .pixels = {.scales_jpeg = true},
+                                              .wanted = {3, CHOSEN_SIDE_MAX, CHOSEN_SIDE_MAX},
+                                              .pixels_max = NN_PIXELS_MAX};
         const int err = nn_image_decode(image, &request);
         file_unload(&file);
         if (!err)
@@ -65,8 +70,8 @@ struct nn_shape nn_image_survey_shape(const struct image_list *list)
         if (!open_part(&image, list, i, count))
             continue;
         decoded++;
-        height += image.height / (double)count;
-        width += image.width / (double)count;
+        height += image.file_height / (double)count;
+        width += image.file_width / (double)count;
         if (nn_image_has_color(&image))
             shape.channels = 3;
         nn_image_close(&image);

@@ -44,6 +44,8 @@ static int take_settings(struct reading *reading)
     }
     if (given->background != NN_BACKGROUND_WHITE)
         reading->pixels.background = given->background;
+    if (load->schema->inputs == 0) /* no training has settled it */
+        reading->pixels.scales_jpeg = given->scales_jpeg;
     reading->shape = shape;
     if (shape.channels == 1 || shape.channels == 3 || (shape.channels == 0 && !load->contents))
         return NN_OK;
@@ -87,6 +89,7 @@ static int decode(const struct reading *reading, struct image_request request, u
     request.options = &reading->load->options->images;
     request.pixels = reading->pixels;
     request.pixels_max = NN_PIXELS_MAX;
+    request.wanted = reading->shape;
     int err = nn_image_decode(&image, &request);
     if (err)
         return err;
