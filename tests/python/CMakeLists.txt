@@ -126,7 +126,7 @@ torch_test(conformance FILE conformance.py ARGS --short LABELS pytorch imports_t
 foreach(name finetune defaults run_kind finetune_progress finetune_sources)
   torch_test(${name} LABELS pytorch imports_transformers)
 endforeach()
-partly_in_gate(lm -k gradient_of_plain_peft -k never_rounds -k full_disk)
+partly_in_gate(lm -k gradient_of_plain_peft -k never_rounds -k CpuKernels -k full_disk)
 partly_in_gate(lm_families -k refused -k llama)
 partly_in_gate(split_group -k after_kills -k newcomer_takes_layers -k step_at_once)
 partly_in_gate(finetune_choice -k 8b_model -k run_resumes)

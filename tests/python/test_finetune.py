@@ -32,7 +32,7 @@ import tokenizers
 import torch
 import transformers
 from children import forked
-from gradwire import InputError, cli
+from gradwire import InputError, _devices, cli
 from gradwire.cli import _finetune
 from gradwire.finetune.job import _command
 from gradwire.finetune.job._directory import fill_directory
@@ -134,6 +134,12 @@ class Case(unittest.TestCase):
         self.enterContext(contextlib.chdir(self.enterContext(tempfile.TemporaryDirectory())))
         self.enterContext(contextlib.redirect_stderr(io.StringIO()))
         self.tokenizer = make_tokenizer()
+        self.give_cpu(has_bfloat16=False)  # The oracles compute in float32.
+
+    def give_cpu(self, *, has_bfloat16):
+        """Whatever this machine has."""
+        self.enterContext(mock.patch.object(_devices, "cpu_with",
+                                            lambda memory: Device("cpu", "CPU", memory, has_bfloat16)))
 
     def prepare(self, name, contents=None, context=None, **options):
         """Returns the report, and the words of the token file."""
@@ -632,6 +638,15 @@ class Command(Case):
                 reports.append(report["after"]["loss"])
         self.assertIn("recomputing 2 blocks, streaming", Path(sys.stderr.name).read_text())
         assert_close(reports[0], reports[1], rtol=0, atol=1e-4)
+
+    @forked
+    def test_a_cpu_takes_its_bfloat16_unless_the_run_began_without_that(self):
+        self.prepare("chats.jsonl")
+        self.give_cpu(has_bfloat16=True)
+        for is_new, tolerance, dtype in ((False, 1e-4, "float32"), (True, 0.03, "bfloat16")):
+            report, adapted = self.train_alone("base", has_cpu_bfloat16=is_new)
+            self.check_report(report, load("base"), adapted, tolerance=tolerance)
+            self.assertEqual(re.findall(r"training on CPU in (\w+)", Path(sys.stderr.name).read_text())[-1], dtype)
 
     @forked
     def test_pieces_that_were_abandoned_or_faulty_add_up_to_the_loss_of_transformers(self):

@@ -53,6 +53,14 @@ def plan(name, *devices, tokens=2048, **wanted):
 
 
 class Plans(Case):
+    def test_each_cpu_of_a_new_run_computes_in_its_fastest_type(self):
+        newer, older = cpu(16)._replace(has_bfloat16=True), cpu(16)
+        choice, _, text = plan(SMALL, newer, older, has_cpu_bfloat16=True)
+        self.assertRegex(text, "free: bfloat16, .*\n.*free: float32, ")
+        least = choice.settings.least_memory
+        self.assertLess(least["bfloat16 cpu"], least["cpu"])
+        self.assertEqual(str(plan(SMALL, newer)[1].dtype), "torch.float32")  # as in a run of release 0.8.0
+
     def test_an_8b_model_fits_an_8_gb_card_in_4_bits_without_streaming(self):
         for card, dtype in ((gpu(7), "bfloat16"), (gpu(7, has_bfloat16=False), "float16")):
             _, method, text = plan(LARGE, card)

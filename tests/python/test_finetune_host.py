@@ -59,7 +59,7 @@ if "gradwire._hosting.local._worker" in " ".join(sys.orig_argv):
         if not usable:
             return None, False, "too little memory"
         settings, fits, text = plan(self, usable, earlier)
-        return settings._replace(least_memory={"cpu": 200 << 20}), fits, text
+        return settings._replace(least_memory=dict.fromkeys(("cpu", "bfloat16 cpu"), 200 << 20)), fits, text
 
     Preparation.plan = plan
 """

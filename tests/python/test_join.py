@@ -324,7 +324,8 @@ class CommandTest(JoinCase):
 
     def test_a_machine_that_cannot_help_stops_receiving_the_model(self):
         def serve_nothing(*_):
-            host._roster.offer = Offer(Settings(8, 8, 1, 0.01, 8, least_memory={"cpu": 4 << 30})._asdict(), {})
+            least = dict.fromkeys(("cpu", "bfloat16 cpu"), 4 << 30)
+            host._roster.offer = Offer(Settings(8, 8, 1, 0.01, 8, least_memory=least)._asdict(), {})
             wait_until(lambda: not host._roster.joiners())
 
         self.write({"weights": bytes(1000)})

@@ -20,11 +20,12 @@ from gradwire.finetune._settings import Settings
 from gradwire.finetune.train._training import MemberSplit
 from gradwire.torch._common._allocations import Allocations
 from gradwire.torch._internals import observe_operations, tensors_in
-from gradwire.torch._lm import _arithmetic, _frozen, _loss
+from gradwire.torch._lm import _arithmetic, _frozen, _loss, _products
 from gradwire.torch._lm._files import read_config
 from gradwire.torch._lm._generation import generate
 from gradwire.torch._lm._mapped import is_mapped
 from gradwire.torch._lm._methods import GPU_RESERVE_BYTES
+from gradwire.torch._lm._short_attention import attend_short
 from gradwire.torch.split._placement import Placement
 from safetensors.torch import load_file, save_file
 
@@ -46,20 +47,52 @@ class LoggedCase(Case):
         gc.collect()  # earlier models must leave the device before it is measured
 
 
+def results_of(function, *tensors):
+    """Returns its output, and the gradients for a fixed one of the output."""
+    leaves = [tensor.clone().requires_grad_() for tensor in tensors]
+    output = function(*leaves).float()
+    output.backward(torch.randn(output.shape, generator=torch.Generator().manual_seed(1)))
+    return [output.detach(), *(leaf.grad for leaf in leaves)]
+
+
+class CpuKernels(unittest.TestCase):
+    def assert_same(self, found, expected, tolerance):
+        for own, plain in zip(found, expected, strict=True):
+            self.assertLess(float((own - plain).norm() / plain.norm()), tolerance)
+
+    def test_a_large_linear_layer_equals_that_of_pytorch(self):
+        torch.manual_seed(0)
+        tensors = torch.randn(2, 9, 300), torch.randn(260, 300), torch.randn(260)
+        self.assert_same(results_of(_products.linear, *tensors), results_of(torch.nn.functional.linear, *tensors), 1e-5)
+
+    def test_short_attention_equals_that_in_float32(self):
+        torch.manual_seed(0)
+        with_opening = torch.full((1, 1, 20, 27), -torch.inf).triu(8)
+        for samples, keys, mask, scale in ((2, 20, None, None), (1, 27, with_opening, 0.4)):
+            tensors = [torch.randn(samples, *shape) for shape in ((6, 20, 16), (2, keys, 16), (2, keys, 8))]
+            plain = functools.partial(torch.nn.functional.scaled_dot_product_attention, attn_mask=mask,
+                                      is_causal=mask is None, scale=scale, enable_gqa=True)
+            short = functools.partial(attend_short, mask=None if mask is None else mask.bfloat16(), scale=scale)
+            self.assert_same(results_of(lambda *parts, short=short: short(*parts).transpose(1, 2), *tensors),
+                             results_of(plain, *tensors), 0.02)
+
+
 class Methods(LoggedCase):
+    @mock.patch.multiple(_products, _TOKENS_MIN=1, _WEIGHT_VALUES_MIN=1)
     @mock.patch.object(_frozen, "CPU_PIECE_VALUES", 500)
     @mock.patch.multiple(_loss, _LOGITS_MAX=1, _TOKENS_MIN=8)
     def test_each_gives_the_gradient_of_plain_peft(self):
         path = saved("llama")
         for device, precision, has_bfloat16 in ((CPU, "auto", False), (CPU, "nf4", False), (GPU, "float32", True),
-                                                (GPU, "auto", False), (GPU, "nf4", True)):
+                                                (GPU, "auto", False), (GPU, "nf4", True), (CPU, "auto", True)):
             planner = planner_for(path, device, precision, has_bfloat16)
+            planner = planner._replace(device=planner.device._replace(has_bfloat16=has_bfloat16))
             for method in kinds_of(planner):
                 card = contextlib.nullcontext() if has_bfloat16 else standin.without_bfloat16()
                 with self.subTest(device=device, precision=precision, method=method), card:
                     self.assert_gradient(loaded(path, planner, method), path, precision == "nf4")
 
-    def test_a_cpu_never_rounds_the_weights_of_its_files(self):
+    def test_a_cpu_without_bfloat16_never_rounds_the_weights_of_its_files(self):
         for dtype in (torch.float32, torch.float16):
             planner = planner_for(path := saved("llama", dtype))
             self.assert_gradient(loaded(path, planner, planner.methods()[-1]), path)

@@ -36,6 +36,7 @@ _ADDED_SETTINGS = {  # with the values that describe a run which began without t
     "holds_rate": False,
     "quantizes_experts": False,
     "scores_all_answers": False,
+    "has_cpu_bfloat16": False,
 }
 
 

@@ -15,7 +15,8 @@ _RANGES = {"samples": (1, 1 << 28), "batch": (1, 1 << 16), "micro_batch": (1, 1 
 _CHOICES = {"precision": ("auto", "float32", "bfloat16", "nf4"), "mode": MODES,
             "codec": ("f32", "bf16", "int8"), "split": (False, True), "adapts_text_only": (False, True),
             "shares_openings": (False, True), "continues_adapter": (False, True),
-            "holds_rate": (False, True), "quantizes_experts": (False, True), "scores_all_answers": (False, True)}
+            "holds_rate": (False, True), "quantizes_experts": (False, True), "scores_all_answers": (False, True),
+            "has_cpu_bfloat16": (False, True)}
 _TABLES = ("footprint", "least_memory")
 
 SMALLEST_BATCH = 8  # of the defaults
@@ -46,6 +47,7 @@ class Settings(NamedTuple):
     holds_rate: bool = False  # a later decay and less momentum, which make up for the fewer steps of a larger batch
     quantizes_experts: bool = False  # whether the precision "nf4" includes routed experts
     scores_all_answers: bool = False  # for the accuracy; otherwise only the last answer of a sample counts
+    has_cpu_bfloat16: bool = False  # whether a CPU that has that type computes in it unasked
 
     @property
     def steps(self) -> int:
@@ -108,7 +110,7 @@ def checked(fields: Any) -> Settings:
 def device_class(device: Any) -> str:
     """Devices of one class need the same memory."""
     if device.kind == "cpu":
-        return "cpu"
+        return "bfloat16 cpu" if device.has_bfloat16 else "cpu"
     return "gpu" if device.has_bfloat16 else "older gpu"
 
 

@@ -148,6 +148,14 @@ def lerp_all(tensors: Sequence[Tensor], ends: Sequence[Tensor], weight: float) -
             tensor.lerp_(end, weight)
 
 
+@functools.cache
+def onednn_linear() -> Any:
+    """A function that computes `x @ weight.T` with oneDNN and without autograd, or None. It is only for x86."""
+    is_x86 = torch.backends.cpu.get_cpu_capability() in ("AVX2", "AVX512")
+    operator = _find("torch:ops.mkldnn._linear_pointwise.default") if is_x86 else None
+    return operator and (lambda x, weight: operator(x, weight, None, "none", [], ""))
+
+
 def is_unshared(tensor: Tensor) -> bool:
     """Whether no other tensor or array has its memory. False if PyTorch cannot tell.
 

@@ -54,9 +54,10 @@ def plan_generation(config: Any, lora: Any, device: _devices.Device, *, prefers_
     """Otherwise the model gets 4 bits by the same rule as in training."""
     has_4_bits = is_quantized(config) or (prefers_4_bits and importlib.util.find_spec("bitsandbytes"))
     sizes = _footprint(config, lora, workload.longest)
+    # Every CPU computes in float32, so that scores and answers do not depend on its kind.
     settings = Settings(samples=1, batch=1, micro_batch=1, lr=0.0, rank=1, precision="nf4" if has_4_bits else "auto",
                         footprint=sizes._asdict(), process_bytes=_devices.used_bytes(torch.device("cpu")),
-                        quantizes_experts=quantizes_experts)
+                        quantizes_experts=quantizes_experts, has_cpu_bfloat16=False)
     choice = choose_anew(settings, Task(config, sizes.tokens, sizes.tokens, [device]))
     return planner_of(choice.settings, device)._replace(micro_batch=workload.pass_samples)
 

@@ -31,7 +31,7 @@ from ._streaming import ram_lines, require_disk_space, sharing_ram
 
 _LINK_BYTES_PER_S = 1e8  # that a pipeline is assumed to have
 _LOADED_VALUES_PER_S = 2.5e8  # which is 500 MB/s for files in 16 bits
-_CLASSES = (Device("cpu", "", 0, False), Device("gpu", "", 0, True), Device("gpu", "", 0, False))
+_CLASSES = [Device(kind, "", 0, has_bfloat16) for kind in ("cpu", "gpu") for has_bfloat16 in (False, True)]
 
 
 class Task(NamedTuple):
@@ -80,7 +80,8 @@ def _with_least_memory(settings: Settings) -> Settings:
         if settings.split:  # a rank may hold a single block
             sizes = planner.footprint
             block = sizes._replace(trainable=sizes.trainable // (sizes.blocks + 2), head=0, blocks=1, vocabulary=1)
-            planner = planner._replace(footprint=block)
+            has_bfloat16 = split_dtype(settings, device) == torch.bfloat16
+            planner = planner._replace(footprint=block, device=device._replace(has_bfloat16=has_bfloat16))
         least[device_class(device)] = planner.needed_bytes(planner.smallest())
     return settings._replace(least_memory=least)
 
@@ -161,7 +162,8 @@ def _split_in(precision: str, settings: Settings, task: Task) -> Choice:
 def _as_split(settings: Settings, task: Task) -> Choice:
     """Is for ranks that stream nothing. They measure their memory again when they start."""
     precision = settings.precision
-    if precision == "auto" and _strongest(settings, task.devices).kind != "cpu":
+    strongest = planner_of(settings, _strongest(settings, task.devices)).device
+    if precision == "auto" and (strongest.kind != "cpu" or strongest.has_bfloat16):
         precision = "bfloat16"
     choice = _split_in(precision, settings, task)
     if choice.fits or not _may_take_4_bits(settings):

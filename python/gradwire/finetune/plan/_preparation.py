@@ -155,6 +155,7 @@ class Preparation:
             precision="float32" if options.full else options.precision or "auto",
             mode=options.mode or (earlier.mode if earlier else "auto"),
             split=options.split,
+            has_cpu_bfloat16=True,
         )
         wanted = self._with_adapter(wanted)
         return checked(wanted._asdict())._replace(micro_batch=options.micro_batch or 0)  # 0 leaves it to the planner

@@ -65,6 +65,8 @@ def planner_of(settings: Settings, device: Device) -> Planner:
     sizes = settings.footprint
     if set(sizes) != set(Footprint._fields) or not (sizes["tokens"] and sizes["vocabulary"] and sizes["active"]):
         raise InputError("the run's footprint is incomplete; install the same version of Gradwire on all machines")
+    if device.kind == "cpu" and not settings.has_cpu_bfloat16 and settings.precision != "bfloat16":
+        device = device._replace(has_bfloat16=False)
     return Planner(Footprint(**sizes), settings.precision, settings.samples_max, device, settings.process_bytes,
                    quantizes_experts=settings.quantizes_experts, batch=settings.batch)
 
@@ -180,7 +182,9 @@ def split_options(settings: Settings, config: Any) -> dict[str, Any]:
 
 
 def split_dtype(settings: Settings, device: Device) -> torch.dtype:
-    return torch.float32 if device.kind == "cpu" else fastest_dtype(device, settings.precision)
+    """Under Split, the precision stays "auto" only in a run that has stored its weights for float32."""
+    keeps_float32 = device.kind == "cpu" and (settings.precision == "auto" or not settings.has_cpu_bfloat16)
+    return torch.float32 if keeps_float32 else fastest_dtype(device, settings.precision)
 
 
 class MemberSplit(SplitEngine):

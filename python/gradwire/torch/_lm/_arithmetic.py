@@ -24,9 +24,9 @@ def fastest_dtype(device: Device, precision: str) -> torch.dtype:
     """`precision` is that of the run's frozen weights: "auto", "float32", "bfloat16" or "nf4"."""
     if precision == "float32":
         return torch.float32
-    if device.kind == "cpu":
-        return torch.bfloat16 if precision == "bfloat16" and device.has_bfloat16 else torch.float32
-    return torch.bfloat16 if device.has_bfloat16 else torch.float16
+    if device.has_bfloat16:
+        return torch.bfloat16
+    return torch.float32 if device.kind == "cpu" else torch.float16
 
 
 class _ScaledGradient(torch.autograd.Function):

@@ -20,6 +20,7 @@ from torch import Tensor
 from torch.nn import functional
 
 from ._recurrence import Layout, layout_of
+from ._short_attention import attend_short, is_short
 from ._unfused_attention import attend_in_pieces, has_fused_attention
 
 _CPU_SPAN_TOKENS, _GPU_SPAN_TOKENS = 64, 512  # up to which samples go into one span, since each call has a fixed cost
@@ -154,6 +155,9 @@ def _in_linear_memory(plain: Callable[..., Any], module: Any, query: Tensor, key
     dtype = torch.get_autocast_dtype(kind) if torch.is_autocast_enabled(kind) else query.dtype
     is_causal = getattr(module, "is_causal", True) and options.get("is_causal") is not False
     has_line_per_query = is_causal if mask is None else mask.shape[2] == query.shape[2]
+    is_plain = not arguments and not options.get("dropout") and options.get("position_bias") is None
+    if is_plain and is_causal and mask is None and query.shape[2] == key.shape[2] and is_short(query, key):
+        return attend_short(query, key, value, None, options.get("scaling")).contiguous(), None
     can_be_cut = kind != "cpu" and query.shape[2] > 1 and has_line_per_query and options.get("position_bias") is None
     if can_be_cut and not has_fused_attention(query.device, dtype, query.shape[3], is_masked=mask is not None):
         return attend_in_pieces(attend, query, key, value, mask), None
@@ -177,7 +181,9 @@ def attend_by_spans(plain: Callable[..., Any], module: Any, query: Tensor, key: 
     keys, values = _seen_by(spans, key), _seen_by(spans, value)
     for span, own_query, own_key, own_value in zip(spans, queries, keys, values, strict=True):
         mask = None if span.mask is None else span.mask[..., :own_key.shape[2]]
-        if is_sdpa and query.is_cpu and mask is not None:  # transformers would repeat the heads needlessly
+        if is_sdpa and mask is not None and is_short(own_query, own_key) and not options.get("dropout"):
+            outputs.append(attend_short(own_query, own_key, own_value, mask, options.get("scaling")))
+        elif is_sdpa and query.is_cpu and mask is not None:  # transformers would repeat the heads needlessly
             output = functional.scaled_dot_product_attention(
                 own_query, own_key, own_value, mask, options.get("dropout", 0.0), scale=options.get("scaling"),
                 enable_gqa=True)
@@ -189,7 +195,7 @@ def attend_by_spans(plain: Callable[..., Any], module: Any, query: Tensor, key: 
 
 @functools.cache
 def register_attention() -> None:
-    """Outside rows, nothing changes on a CPU."""
+    """Outside rows, nothing changes on a CPU in float32."""
     from transformers import AttentionInterface, AttentionMaskInterface
 
     # cuDNN, which is the first choice on an H100, plans anew for each shape, and nearly every span has a new one.

@@ -18,6 +18,7 @@ from torch import Tensor, nn
 
 from .._internals import takes_chosen_experts
 from ._mapped import is_mapped, release_pages
+from ._products import add_product, linear, product
 from ._quantized import dequantized_rows, fused_product, restore_nf4, suits_fused_product
 from ._scaled import MXFP4, restore_mxfp4
 
@@ -78,7 +79,7 @@ def is_transposed(module: nn.Module) -> bool:
 
 def is_linear(module: nn.Module) -> bool:
     """Subclasses do not count, because they may compute something else."""
-    return type(module) is nn.Linear or is_transposed(module)
+    return type(module) in (nn.Linear, with_forward(nn.Linear, _plain_linear)) or is_transposed(module)
 
 
 def is_routed(owner: nn.Module, shape: tuple[int, ...]) -> bool:
@@ -145,19 +146,19 @@ class Matrix(NamedTuple):
 
     def forward(self, x: Tensor) -> Tensor:
         """Takes (tokens, inputs), and returns (tokens, outputs)."""
-        if (product := self._fused(x)) is not None:
-            return product
-        parts = [x @ rows.T for rows in self._pieces(x)]
+        if (fused := self._fused(x)) is not None:
+            return fused
+        parts = [product(x, rows) for rows in self._pieces(x)]
         return parts[0] if len(parts) == 1 else torch.cat(parts, -1)
 
     def add_forward(self, x: Tensor, outputs: Tensor) -> None:
         """Adds the result of `forward` to `outputs`."""
-        if (product := self._fused(x)) is not None:
-            outputs += product
+        if (fused := self._fused(x)) is not None:
+            outputs += fused
             return
         first = 0
         for rows in self._pieces(x):
-            outputs[:, first:first + len(rows)].addmm_(x, rows.T)
+            add_product(outputs[:, first:first + len(rows)], x, rows)
             first += len(rows)
 
     def backward(self, gradient: Tensor) -> Tensor:
@@ -167,9 +168,9 @@ class Matrix(NamedTuple):
             part = gradient[:, first:first + len(rows)]
             first += len(rows)
             if total is None:
-                total = part @ rows
+                total = product(part, rows.T)
             elif rows.dtype == torch.float32:
-                total.addmm_(part, rows)
+                add_product(total, part, rows.T)
             else:  # a sum in 16 bits would round after every piece
                 total = total.float().add_(part @ rows)
         assert total is not None
@@ -192,9 +193,13 @@ class _Product(torch.autograd.Function):
 def _linear(module: Any, x: Tensor) -> Tensor:
     x, matrix = x.to(compute_dtype(x)), Matrix.of(module)
     if matrix.is_ready_for(x):
-        return nn.functional.linear(x, matrix.stored, module.bias)
-    product = _Product.apply(x, matrix)
-    return product if module.bias is None else product + module.bias.to(product.dtype)
+        return linear(x, matrix.stored, module.bias)
+    outputs = _Product.apply(x, matrix)
+    return outputs if module.bias is None else outputs + module.bias.to(outputs.dtype)
+
+
+def _plain_linear(module: Any, x: Tensor) -> Tensor:
+    return linear(x, module.weight, module.bias)
 
 
 def _lookup(module: Any, indices: Tensor) -> Tensor:
@@ -277,6 +282,11 @@ def restore_on_use(module: Any, form: Form) -> None:
     if not hasattr(module, "weight_form"):
         module.__class__ = with_forward(module.__class__, _lookup if isinstance(module, nn.Embedding) else _linear)
     module.weight_form = form
+
+
+def use_fastest_library(module: Any) -> None:
+    """Is for PyTorch's own linear layer, frozen or not."""
+    module.__class__ = with_forward(nn.Linear, _plain_linear)
 
 
 def restore_within(block: Any, name: str, form: Form) -> None:

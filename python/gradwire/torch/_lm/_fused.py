@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import torch
 from torch import Tensor, nn
 
-from ._frozen import Matrix, compute_dtype, is_linear, with_forward
+from ._frozen import Matrix, compute_dtype, is_linear, use_fastest_library, with_forward
 
 _ADAPTER = "default"
 _PROJECTIONS = ("gate_proj", "up_proj", "down_proj")
@@ -120,3 +120,5 @@ def fuse(model: nn.Module) -> None:
             module.__class__ = with_forward(module.__class__, _gated)
         elif _is_plain_lora(module):
             module.__class__ = with_forward(module.__class__, _adapted)
+        elif type(module) is nn.Linear:
+            use_fastest_library(module)

@@ -27,6 +27,7 @@ _WAITING_COPIES = 3  # of a joint pass's hidden state: the last block's, its gra
 _JOINT_PASSES_MAX = 64
 _RECOMPUTING_STEPS, _STREAMING_STEPS = 8, 16
 _CPU_TOKENS, _GPU_TOKENS = 384, 4096  # of a pass after its opening, beyond which a longer one is hardly faster
+_CPU_BFLOAT16_TOKENS = 768  # Its products are faster, so the fixed cost of a pass weighs more.
 _BUSY_TOKENS = 1024  # of a pass; with fewer, a GPU mostly waits for weights to be restored or copied
 
 
@@ -175,10 +176,11 @@ class Planner(NamedTuple):
         has_frozen = self.footprint.quantizable > 0
         return [False, True] if self.footprint.file_itemsize == 2 and has_frozen else [False]
 
-    def _pass_lengths(self) -> list[int]:
+    def _pass_lengths(self, dtype: torch.dtype) -> list[int]:
         """Returns them from the length that suits the device down to that of the longest sample."""
         sizes = self.footprint
-        tokens = _CPU_TOKENS if self.is_cpu else _GPU_TOKENS
+        cpu_tokens = _CPU_TOKENS if dtype == torch.float32 else _CPU_BFLOAT16_TOKENS
+        tokens = cpu_tokens if self.is_cpu else _GPU_TOKENS
         lengths = [min(sizes.opening + tokens, self.micro_batch * sizes.tokens)]
         while lengths[-1] > sizes.tokens:
             lengths.append((min(sizes.opening, sizes.tokens) + lengths[-1]) // 2)
@@ -196,7 +198,8 @@ class Planner(NamedTuple):
 
     def methods(self) -> list[Method]:
         """The fastest comes first. No weight that one keeps off the device returns there in a later one."""
-        dtype, lengths = fastest_dtype(self.device, self.precision), self._pass_lengths()
+        dtype = fastest_dtype(self.device, self.precision)
+        lengths = self._pass_lengths(dtype)
         opening = self.footprint.opening
         busy_tokens = next((tokens for tokens in lengths if tokens <= opening + _BUSY_TOKENS), lengths[-1])
         # Rows that are mostly their opening waste more time than recomputing does.
