@@ -3,14 +3,15 @@
 """The CPU time of reading data: `init` on 100 MiB of CSV against pandas, and a folder of JPEG files against Pillow.
 
 Each side is a whole process on one thread, and the best of a few rounds counts. pandas reads and describes the file.
-`plan` loads the data as training does. Pillow only decodes and resizes, with `draft`. The files are generated in
-DIRECTORY unless they are there. Needs pandas, pyarrow, Pillow, and the package in PYTHONPATH.
+A folder gets one epoch of a tiny model, whereas Pillow only decodes and resizes it, with `draft`. The files are
+generated in DIRECTORY unless they are there. Needs pandas, pyarrow, Pillow, and the package in PYTHONPATH.
 """
 
 import argparse
 import json
 import os
 import resource
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -79,22 +80,26 @@ def measure(directory: Path, name: str, rounds: int) -> tables.Row:
     path = directory / (f"{name}.csv" if name in TABLES else name)
     if not path.exists():
         (write_table if name in TABLES else write_folder)(path, name)
-    sides: dict[str, list[Any]] = {"plan": [coordinator, "plan", config]}
+    out, sides = directory / "out", dict[str, list[Any]]()
     if name in TABLES:
-        sides = {"init": [coordinator, "init", path, "--label", "y", "-o", config], **sides}
+        sides["Gradwire"] = [coordinator, "init", path, "--label", "y", "-o", config]
         sides["Peer"] = [sys.executable, "-c", PANDAS, path]
     else:
         side = FOLDERS[name][-1]
         model = {"input": [3, side, side], "layers": ["global_pool", {"dense": 4}], "loss": "cross_entropy"}
-        config.write_text(json.dumps({"model": model, "data": {"train": {"folder": str(path)}}}))
+        config.write_text(
+            json.dumps({"model": model, "data": {"train": {"folder": str(path)}}, "train": {"epochs": 1, "batch": 8}})
+        )
+        sides["Gradwire"] = [coordinator, "train", config, "--standalone", 0, "--threads", 1, "--out", out]
         sides["Peer"] = [sys.executable, "-c", PILLOW, path, side]
     best = dict.fromkeys(sides, np.inf)
     for _ in range(rounds):
+        shutil.rmtree(out, ignore_errors=True)
         if name in TABLES:
             config.unlink(missing_ok=True)
         for label, command in sides.items():
             best[label] = min(best[label], seconds_of(command))
-    speed = best["Peer"] / best.get("init", best["plan"])
+    speed = best["Peer"] / best["Gradwire"]
     return {"Data": name, **{f"{label}, s": f"{own:.2f}" for label, own in best.items()}, "Speed": f"{speed:.2f}"}
 
 
