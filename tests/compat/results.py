@@ -128,7 +128,8 @@ def merge(work):
 def continued_adapter(work):
     """The held-out samples are the same, so the new run begins at the loss with which the release's ended."""
     earlier, out = restore_result(work, "elastic"), work.path / "out"
-    finish(gradwire(work, f"finetune elastic {TRACKED} --system plum --out out --listen 127.0.0.1:{free_port()}"))
+    options = f"--system plum --frozen-f32 --out out --listen 127.0.0.1:{free_port()}"  # the release's type
+    finish(gradwire(work, f"finetune elastic {TRACKED} {options}"))
     first_loss = read_json(work, out / "report.json")["before"]["loss"]
     np.testing.assert_allclose(first_loss, read_json(work, earlier / "report.json")["after"]["loss"], **TOLERANCE)
     return contents(work, out)

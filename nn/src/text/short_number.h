@@ -38,7 +38,7 @@ static inline enum number_form form_with_mark(char first, size_t whole, size_t f
 {
     const bool may_group = (whole > 0) & (whole <= NUMBER_GROUP_DIGITS) & (first != '0');
 
-    return may_group & (fraction == NUMBER_GROUP_DIGITS) ? NUMBER_AMBIGUOUS : NUMBER_DECIMAL;
+    return (may_group & (fraction == NUMBER_GROUP_DIGITS)) ? NUMBER_AMBIGUOUS : NUMBER_DECIMAL;
 }
 
 static inline enum number_form unsigned_number(const char *at, size_t len, char decimal,
