@@ -24,7 +24,8 @@ def main():
     with tempfile.TemporaryDirectory() as name:
         home = Path(name)
         write_job(home)
-        subprocess.run([Path(sys.executable).with_name("gradwire"), *ARGUMENTS], cwd=home, timeout=LIMIT_S, check=True)
+        command = [Path(sys.executable).with_name("gradwire"), *ARGUMENTS, "--frozen-f32"]  # the reference's type
+        subprocess.run(command, cwd=home, timeout=LIMIT_S, check=True)
         difference = Reference(home).adapter_difference(home / OUT / "adapter")
     assert difference < 1e-3, difference
 

@@ -15,6 +15,7 @@ os.environ.update(HF_HUB_OFFLINE="1", HF_HUB_DISABLE_PROGRESS_BARS="1", OMP_NUM_
 
 from gradwire._check._job import ARGUMENTS, MODEL, OUT, write_job
 from gradwire._check._reference import Reference
+from gradwire._devices import cpu_with
 from join_case import LOOPBACK, JoinCase
 
 
@@ -29,7 +30,8 @@ class FourBits(JoinCase):
         host.expect(0, "Split on 2 devices", "converting model/model.safetensors")
         received = sum(path.stat().st_size for path in self.root.glob("joiner/.cache/gradwire/*") if path.is_file())
         self.assertLess(received, 0.65 * (home / MODEL / "model.safetensors").stat().st_size)
-        self.assertLess(Reference(home).adapter_difference(home / OUT / "adapter", has_4_bits=True), 1e-3)
+        limit = 0.1 if cpu_with(0).has_bfloat16 else 1e-3  # The reference computes in float32.
+        self.assertLess(Reference(home).adapter_difference(home / OUT / "adapter", has_4_bits=True), limit)
 
     def test_a_joiner_tries_bitsandbytes_before_it_receives_the_model(self):
         write_job(self.root / "host")
