@@ -46,7 +46,7 @@ static struct lanes lanes_from(const struct draw *job, size_t first)
     const size_t samples = vec_count(job->count, first);
     const vec_words seed[2] = {all_words(job->seed), all_words(job->seed >> 32)};
     vec_words counter[WORDS] = {{0}, {0}, all_words(job->stream), all_words(job->stream >> 32)};
-    struct lanes lanes = {.first = first, .samples = samples, .quads = VEC / samples};
+    struct lanes lanes = {.first = first, .samples = samples, .quads = VEC / size_max(samples, 1)};
 
     for (size_t q = 0, k = 0; q < lanes.quads; q++) {
         for (size_t i = first; i < first + samples; i++, k++) {

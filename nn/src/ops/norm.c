@@ -108,6 +108,7 @@ static bool next_chunk(const struct block *block, struct chunk *chunk)
 {
     const size_t n = block->channels.len;
 
+    assert(n > 0);
     chunk->at += chunk->floats;
     chunk->col += chunk->len;
     if (chunk->col == n) {

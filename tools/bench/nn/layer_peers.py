@@ -125,7 +125,7 @@ def torch_seconds(module: nn.Module, inputs: list[Tensor], trains: bool) -> floa
 def onnxruntime_seconds(module: nn.Module, inputs: list[Tensor]) -> float:
     exported = io.BytesIO()
     with warnings.catch_warnings(action="ignore"):
-        torch.onnx.export(module.eval(), tuple(inputs), exported, dynamo=False)  # type: ignore[arg-type]
+        torch.onnx.export(module.eval(), tuple(inputs), exported, dynamo=False)
     options = onnxruntime.SessionOptions()
     options.intra_op_num_threads = options.inter_op_num_threads = 1
     session = onnxruntime.InferenceSession(exported.getvalue(), options, ["CPUExecutionProvider"])
