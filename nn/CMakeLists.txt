@@ -175,6 +175,7 @@ add_library(nn STATIC
   src/base/thread.c)
 
 # These have loops over all values of a table.
+set_source_files_properties(src/loader/robust.c PROPERTIES COMPILE_OPTIONS "-O3;-fno-trapping-math")
 set_source_files_properties(src/io/array.c src/loader/ranges.c src/loader/rows.c PROPERTIES COMPILE_OPTIONS -O3)
 
 target_include_directories(nn PUBLIC

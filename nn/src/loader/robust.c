@@ -136,15 +136,22 @@ static inline float scaled(const struct moments *moments, double value)
                                                   : 0);
 }
 
-/* The bins below the value are 1, and the one that holds it is filled in proportion. */
-static void put_bins(struct packer *packer, const struct schema_column *column, double value)
+/* A binary search without branches, since those would be mispredicted. */
+static size_t bins_below(const struct schema_column *column, double value)
 {
-    const double *knots = column->knots;
     size_t done = 0;
 
-    /* A binary search without branches, since those would be mispredicted. */
     for (size_t left = column->knot_count; left > 1; left -= left / 2)
-        done += value >= knots[done + left / 2] ? left / 2 : 0;
+        done += value >= column->knots[done + left / 2] ? left / 2 : 0;
+    return done;
+}
+
+/* The `done` bins below the value are 1, and the one that holds it is filled in proportion. */
+static void put_bins(struct packer *packer, const struct schema_column *column, double value,
+                     size_t done)
+{
+    const double *knots = column->knots;
+
     nn_packer_ones(packer, done);
     if (done + 1 < column->knot_count && value > knots[done]) {
         nn_packer_value(packer, (float)((value - knots[done]) / (knots[done + 1] - knots[done])));
@@ -160,7 +167,7 @@ static void put_number(struct packer *packer, const struct field *field, float c
     const double value = isfinite(limited) ? limited : moments->mean;
 
     nn_packer_value(packer, scaled(moments, value));
-    put_bins(packer, field->column, value);
+    put_bins(packer, field->column, value, bins_below(field->column, value));
 }
 
 /* A site's fields were read with an earlier schema than the one that encodes them, so no field is
@@ -374,10 +381,73 @@ int nn_robust_encode(const struct load *load, struct nn_dataset *data)
     return err;
 }
 
+/* One field of a few samples, which stay in the first cache from one field to the next. */
+enum { TILE_ROWS = 16 };
+
+struct tile_column {
+    float values[TILE_ROWS];
+    size_t count;
+    float *to;          /* the field's first input in the first sample */
+    size_t width, left; /* inputs of a sample, and those from `to` on */
+};
+
+/* bins_below for a whole tile.  A float is at least a knot if it is at least the next float. */
+static void count_bins_below(const struct schema_column *column, const float values[TILE_ROWS],
+                             int32_t below[TILE_ROWS])
+{
+    memset(below, 0, TILE_ROWS * sizeof *below);
+    for (size_t i = 1; i < column->knot_count; i++) {
+        const float nearest = (float)column->knots[i];
+        const float knot =
+            (double)nearest < column->knots[i] ? nextafterf(nearest, INFINITY) : nearest;
+
+#pragma GCC unroll 4 /* if it is unrolled fully first, it is not vectorized */
+        for (size_t row = 0; row < TILE_ROWS; row++)
+            below[row] += values[row] >= knot;
+    }
+}
+
+/* put_number for values that need neither a limit nor compression.  The loops over the values are
+ * vectorized.  false: a value does, and nothing was written. */
+static bool put_ordinary_numbers(const struct field *field, const struct tile_column *tile)
+{
+    const struct schema_column *column = field->column;
+    const struct moments moments = *field->moments;
+    double z[TILE_ROWS];
+    int32_t below[TILE_ROWS];
+    int ordinary = 0;
+
+    for (size_t row = 0; row < TILE_ROWS; row++)
+        z[row] = ((double)tile->values[row] - moments.mean) / moments.deviation;
+    for (size_t row = 0; row < tile->count; row++)
+        ordinary += ((double)tile->values[row] >= column->low) &
+                    ((double)tile->values[row] <= column->high) & (fabs(z[row]) <= LINEAR_SCALES);
+    if ((size_t)ordinary < tile->count)
+        return false;
+    for (size_t row = 0; row < tile->count; row++)
+        tile->to[row * tile->width] = (float)z[row] + 0.0f;
+    count_bins_below(column, tile->values, below);
+    for (size_t row = 0; column->bins > 0 && row < tile->count; row++) {
+        float *to = tile->to + row * tile->width;
+
+        put_bins(&(struct packer){.values = to + 1, .end = to + tile->left}, column,
+                 (double)tile->values[row], (size_t)below[row]);
+    }
+    return true;
+}
+
+static bool is_scaled_number(const struct field *field)
+{
+    const struct schema_column *column = field->column;
+
+    return column->role == ROLE_NUMBER && column->has_range && field->moments &&
+           field->moments->deviation > 0 && !column->has_calendar && !column->has_clock;
+}
+
 /* It goes field by field, so that the place of a value does not depend on the value before it, and
  * the CPU can work on several at once.  Inlining everything keeps the packer in registers. */
-__attribute__((flatten)) void nn_robust_encode_rows(const struct nn_dataset *data, uint64_t first,
-                                                    size_t count, float *out)
+__attribute__((flatten)) static void encode_tile(const struct nn_dataset *data, uint64_t first,
+                                                 size_t count, float *out)
 {
     const struct layout *layout = &data->unencoded;
     const float *samples = dataset_floats(data) + first * data->inputs;
@@ -387,8 +457,17 @@ __attribute__((flatten)) void nn_robust_encode_rows(const struct nn_dataset *dat
     memset(out, 0, count * width * sizeof *out);
     for (const struct field *field = layout->fields; field < layout->fields + layout->count;
          field++) {
-        const struct plain_range range = plain_range_of(field);
         const size_t start = done;
+        struct tile_column tile = {
+            .count = count, .to = out + start, .width = width, .left = width - start};
+
+        for (size_t row = 0; row < count; row++)
+            tile.values[row] = samples[row * data->inputs + field->at];
+        if (count > 1 && is_scaled_number(field) && put_ordinary_numbers(field, &tile)) {
+            done += 1 + field->column->bins + field->column->mark_missing;
+            continue;
+        }
+        const struct plain_range range = plain_range_of(field);
 
         for (size_t row = 0; row < count; row++) {
             float *sample = out + row * width;
@@ -399,4 +478,11 @@ __attribute__((flatten)) void nn_robust_encode_rows(const struct nn_dataset *dat
         }
     }
     assert(count == 0 || done == width);
+}
+
+void nn_robust_encode_rows(const struct nn_dataset *data, uint64_t first, size_t count, float *out)
+{
+    for (size_t done = 0; done < count; done += TILE_ROWS)
+        encode_tile(data, first + done, count - done < TILE_ROWS ? count - done : TILE_ROWS,
+                    out + done * data->expanded);
 }

@@ -30,6 +30,7 @@ static int borrow_elements(struct source *source, const struct nn_contents *cont
         return err;
     assert(source->array.at == header_len);
     file_unload(&source->contents);
+    /* NOLINTNEXTLINE(performance-no-int-to-ptr): mapped bytes are never written. */
     source->contents = (struct file_bytes){.at = (void *)(uintptr_t)contents->elements,
                                            .len = contents->elements_len,
                                            .mapped = true,
