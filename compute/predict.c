@@ -3,6 +3,7 @@
 
 #include <cluster/util/budget.h>
 #include <cluster/util/clock.h>
+#include <cluster/util/cpu_group.h>
 #include <cluster/util/numbers.h>
 #include <cluster/util/text.h>
 #include <compute/threads.h>
@@ -234,12 +235,10 @@ static uint64_t samples_of_call(struct block block, uint32_t threads)
     return (uint64_t)fmin((double)left, threads * each);
 }
 
-/* NOLINTNEXTLINE(readability-non-const-parameter): keep_results writes to `out`. */
 int gradwire_compute_predict(struct compute_model *model, struct compute_samples *samples,
-                             float *out, bool wants_scores, uint32_t thread_limit,
-                             char report[COMPUTE_REPORT_MAX])
+                             float *out, bool wants_scores, char report[COMPUTE_REPORT_MAX])
 {
-    struct results results = {&model->loaded.setup, out, wants_scores};
+    struct results results = {.setup = &model->loaded.setup, .are_scores = wants_scores};
     struct dataset_pass pass = {.setup = &model->loaded.setup,
                                 .model = model->loaded.inference,
                                 .data = samples->data,
@@ -249,8 +248,16 @@ int gradwire_compute_predict(struct compute_model *model, struct compute_samples
                                 .context = &results};
     struct nn_error error;
 
+    results.values = out;
     pass.block.m = samples->count - samples->done;
-    const uint32_t threads = count_threads(model, &pass, thread_limit);
+    const uint32_t fitting = count_threads(model, &pass, samples->thread_limit);
+    struct cpu_group group = {.is_joined = false};
+
+    if (fitting > 1 && samples->thread_limit == 0 && block_cost(&pass.block) > call_cost_max)
+        cpu_group_join_number(&group, samples->cpu_group);
+    const uint32_t threads = cpu_group_allows(&group, fitting);
+
+    cpu_group_use(&group, threads);
     /* New threads inherit the floating-point mode, so this comes before `enter`. */
     struct layer_threads helpers = {.pool = compute_threads_take(threads, false),
                                     .pool_size = threads,
@@ -263,6 +270,8 @@ int gradwire_compute_predict(struct compute_model *model, struct compute_samples
 
     leave(&settings);
     compute_threads_return(helpers.pool);
+    cpu_group_use(&group, 0); /* a forked child may still have the descriptor */
+    cpu_group_leave(&group);
     samples->done += pass.block.m;
     return code == EXIT_DONE ? EXIT_DONE : fail(code, error.text, report);
 }

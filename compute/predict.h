@@ -41,6 +41,10 @@ struct compute_samples {
     struct nn_dataset *data;
     uint64_t count, done;
     bool is_worth_threads;
+
+    /* If so, the caller then sets these. */
+    uint32_t thread_limit; /* 0: none */
+    uint32_t cpu_group;    /* without a limit, a long call divides the CPUs with this group */
 };
 
 /* Reads a configuration and its weights. */
@@ -58,11 +62,9 @@ COMPUTE_EXPORT int gradwire_compute_samples_open(struct compute_samples *samples
 COMPUTE_EXPORT void gradwire_compute_samples_close(struct compute_samples *samples);
 
 /* Computes further rows of `out`, which is (samples, scores or answers), and advances
- * samples->done. It returns after a fraction of a second, so that the caller can notice Ctrl-C.
- * `thread_limit` is 0 if there is none. */
+ * samples->done. It returns after a fraction of a second, so that the caller can notice Ctrl-C. */
 COMPUTE_EXPORT int gradwire_compute_predict(struct compute_model *model,
                                             struct compute_samples *samples, float *out,
-                                            bool wants_scores, uint32_t thread_limit,
-                                            char report[COMPUTE_REPORT_MAX]);
+                                            bool wants_scores, char report[COMPUTE_REPORT_MAX]);
 
 #endif

@@ -19,6 +19,7 @@ from ._frames import FILE, FrameParts
 from ._memory_file import memory_file
 from ._messages import reword
 from ._native import library
+from ._owned import cpu_group_number
 from ._thread_limit import thread_limit
 from ._warnings import warn_caller, warning_in
 
@@ -55,7 +56,14 @@ class _Input(ctypes.Structure):
 
 
 class _Samples(ctypes.Structure):
-    _fields_ = [("data", c_void_p), ("count", c_uint64), ("done", c_uint64), ("is_worth_threads", c_bool)]
+    _fields_ = [
+        ("data", c_void_p),
+        ("count", c_uint64),
+        ("done", c_uint64),
+        ("is_worth_threads", c_bool),
+        ("thread_limit", c_uint32),
+        ("cpu_group", c_uint32),
+    ]
 
 
 @functools.cache
@@ -65,7 +73,7 @@ def _api() -> ctypes.CDLL:
     api.gradwire_compute_model_free.argtypes = (c_void_p,)
     api.gradwire_compute_samples_open.argtypes = samples, c_void_p, POINTER(_Input), c_char_p
     api.gradwire_compute_samples_close.argtypes = (samples,)
-    api.gradwire_compute_predict.argtypes = c_void_p, samples, c_void_p, c_bool, c_uint32, c_char_p
+    api.gradwire_compute_predict.argtypes = c_void_p, samples, c_void_p, c_bool, c_char_p
     api.gradwire_compute_model_free.restype = api.gradwire_compute_samples_close.restype = None
     return api
 
@@ -138,11 +146,10 @@ class LoadedModel:
             code = api.gradwire_compute_samples_open(samples, self._handle, given, report)
             notes = self._notes + _notes(code, report.value)
             out = np.empty((samples.count, self.score_count if wants_scores else self.answer_count), np.float32)
-            limit = (thread_limit() or 0) if samples.is_worth_threads else 0
+            if samples.is_worth_threads:
+                samples.thread_limit, samples.cpu_group = thread_limit() or 0, cpu_group_number()
             while samples.done < samples.count:  # Python handles signals between the calls.
-                if code := api.gradwire_compute_predict(
-                    self._handle, samples, out.ctypes.data, wants_scores, limit, report
-                ):
+                if code := api.gradwire_compute_predict(self._handle, samples, out.ctypes.data, wants_scores, report):
                     _notes(code, report.value)
         finally:
             api.gradwire_compute_samples_close(samples)
