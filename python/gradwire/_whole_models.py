@@ -4,6 +4,7 @@
 A model is an array, a tensor or a number, or lists, tuples and dictionaries of models. Its arrays, tensors and numbers
 are its entries. An entry is named by the subscripts that lead to it, such as "['layers'][0]", so neither the order of a
 dictionary nor the difference between lists and tuples matters. A list of plain numbers is one entry, as in NumPy.
+A named tuple is not, since it would lose its fields.
 """
 
 import copy
@@ -25,7 +26,7 @@ def _shape_of_numbers(value: Any) -> tuple[int, ...] | None:
     """Returns None unless it is a number, or numbers in lists that are nested evenly."""
     if isinstance(value, _NUMBERS):
         return ()
-    if not isinstance(value, list | tuple) or not value:
+    if not isinstance(value, list | tuple) or not value or hasattr(value, "_fields"):
         return None
     first = _shape_of_numbers(value[0])
     if first is None or any(_shape_of_numbers(item) != first for item in value[1:]):

@@ -36,6 +36,11 @@ class WholeModels(unittest.TestCase):
         self.assertEqual(shapes_of(take_apart([[1, 2.0], [3, 4]])), {"": (2, 2)})
         self.assertEqual(shapes_of(take_apart([[1, 2], [3]])), {"[0]": (2,), "[1]": (1,)})
 
+    def test_named_tuples_of_numbers_keep_their_fields(self):
+        model = [Layer(1.0, 2.0), Layer(3.0, 4.0)]
+        same = put_together(model, take_apart(model))
+        self.assertEqual([(layer.weight, layer.bias) for layer in same], [(1, 2), (3, 4)])
+
     def test_copies_may_differ_in_order_but_not_in_keys_or_shapes(self):
         first = {"w": np.ones(3), "b": np.ones(10)}
         compare(first, {"b": np.ones(10), np.str_("w"): np.ones(3)})
