@@ -9,7 +9,7 @@ import os
 import threading
 from collections.abc import Callable, Sequence
 from ctypes import c_char_p, c_size_t, c_void_p
-from typing import NamedTuple, NoReturn
+from typing import Any, NamedTuple, NoReturn
 
 from ._binding import COMPRESS_TOTALS, DTYPES, FOREVER, IO_THREADS_MAX, PENDING, REDUCTIONS, Args, Options, api, check
 from ._impair import warn_of_fractions
@@ -32,6 +32,11 @@ class Block(NamedTuple):
     dtype: str
     itemsize: int
     owner: object
+
+    @classmethod
+    def of_array(cls, array: Any) -> "Block":
+        """Takes a C-contiguous NumPy array."""
+        return cls(array.ctypes.data, array.nbytes, array.dtype.name, array.itemsize, array)
 
     def split(self, shares: Sequence[int]) -> list["Block"]:
         """Consecutive parts with sizes in these proportions."""

@@ -5,8 +5,12 @@ DESIGN: a collective whose size differs between ranks fails the group, and canno
 first gather a header of a fixed size, with a digest of the model's layout and the weight. A few numbers, such as a loss
 or the counters of a state_dict, travel inside it. The other entries are joined, and summed by one all-reduce for each
 of the two precisions that the model has.
+
+A rank whose arguments are invalid sends its error as its layout. If it only raised, the others would wait, and then
+average their models with that of its next call.
 """
 
+import contextlib
 import hashlib
 import json
 import math
@@ -16,7 +20,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ._communicator import Block, Communicator, Request
-from ._matrices._values import real_array
+from ._matrices._values import Value, entry_value, real_array
 from ._whole_models import check_same_shapes, put_together, take_apart
 from .errors import InputError
 
@@ -27,15 +31,9 @@ _NARROW, _WIDE = "float32", "float64"
 _Arrays = dict[str, NDArray[Any]]
 
 
-def _arrays_of(model: Any) -> _Arrays:
+def _values_of(model: Any) -> dict[str, Value]:
     """They are sorted by name, since the ranks may have filled their dictionaries in different orders."""
-    arrays = {}
-    for name, entry in sorted(take_apart(model).items()):
-        try:
-            arrays[name] = real_array(entry)
-        except InputError as error:
-            raise InputError(f"the entry {name}: {error}" if name else str(error)) from None
-    return arrays
+    return {name: entry_value(name, entry) for name, entry in sorted(take_apart(model).items())}
 
 
 def _checked_weight(weight: Any) -> float:
@@ -45,34 +43,49 @@ def _checked_weight(weight: Any) -> float:
     return float(value)
 
 
-def _precision(array: NDArray[Any]) -> str:
+def _precision(value: Value) -> str:
     """Single numbers are always wide, so that a rank without samples may give 0 for its float32 loss."""
-    return _NARROW if array.shape and array.dtype.kind == "f" and array.itemsize <= 4 else _WIDE
+    return _NARROW if value.shape and value.dtype.kind == "f" and value.dtype.itemsize <= 4 else _WIDE
 
 
-def _block(array: NDArray[Any]) -> Block:
-    return Block(array.ctypes.data, array.nbytes, array.dtype.name, array.itemsize, array)
+def _digest(text: str) -> bytes:
+    return hashlib.blake2b(text.encode(), digest_size=16).digest()
+
+
+def _labels_digest(value: Value) -> str:
+    """Values are added by position, so those of a table must have the same labels in the same order."""
+    if not value.axes:
+        return ""
+    return _digest(repr([(axis.name, [] if axis.labels is None else list(axis.labels)) for axis in value.axes])).hex()
 
 
 def _gather(communicator: Communicator, own: NDArray[Any]) -> NDArray[Any]:
     """Returns a row for each rank."""
     rows = np.empty((communicator.size, own.size), own.dtype)
-    parts = _block(rows.view(np.uint8)).split([1] * communicator.size)
-    communicator.start("all_gather", _block(own.view(np.uint8)), parts).wait()
+    parts = Block.of_array(rows.view(np.uint8)).split([1] * communicator.size)
+    communicator.start("all_gather", Block.of_array(own.view(np.uint8)), parts).wait()
     return rows
 
 
-def _refuse_difference(communicator: Communicator, layout: bytes, longest: int) -> None:
-    """All ranks call it, and raise the same error."""
-    rows = _gather(communicator, np.frombuffer(layout.ljust(longest), np.uint8))
-    layouts = [json.loads(row.tobytes()) for row in rows]
-    check_same_shapes([{name: tuple(shape) for name, (shape, _) in other.items()} for other in layouts], "rank")
-    for rank, other in enumerate(layouts):
-        for name, (_, precision) in other.items():
-            if precision != layouts[0][name][1]:
+def _refuse_difference(layouts: list[Any]) -> None:
+    """All ranks raise the same error."""
+    for rank, layout in enumerate(layouts):
+        if isinstance(layout, str):
+            raise InputError(f"rank {rank}: {layout}")
+    check_same_shapes([{name: tuple(entry[0]) for name, entry in layout.items()} for layout in layouts], "rank")
+    for rank, layout in enumerate(layouts):
+        for name, (_, precision, labels) in layout.items():
+            _, expected_precision, expected_labels = layouts[0][name]
+            subject = f"the entry {name}" if name else "the array"
+            if precision != expected_precision:
                 raise InputError(
-                    f"{f'the entry {name}' if name else 'the array'} is averaged as {precision} in rank {rank}, but as "
-                    f"{layouts[0][name][1]} in rank 0; expected the same dtype in all"
+                    f"{subject} is averaged as {precision} in rank {rank}, but as {expected_precision} in rank 0; "
+                    "expected the same dtype in all"
+                )
+            if labels != expected_labels:
+                raise InputError(
+                    f"{subject} has different labels in rank {rank} than in rank 0; expected the same labels in the "
+                    "same order"
                 )
 
 
@@ -85,20 +98,19 @@ def _views(joined: NDArray[Any], arrays: _Arrays) -> _Arrays:
     return views
 
 
-def _gather_headers(communicator: Communicator, arrays: _Arrays, inline: _Arrays, weight: float) -> NDArray[Any]:
-    """Raises on all ranks unless their models can be averaged."""
-    layout = json.dumps({name: [array.shape, _precision(array)] for name, array in arrays.items()}).encode()
+def _gather_headers(communicator: Communicator, layout: Any, inline: _Arrays, weight: float) -> NDArray[Any]:
+    """Raises on all ranks if their layouts differ."""
+    text = json.dumps(layout)  # It is ASCII.
     header = np.zeros(1, _HEADER)
-    header["digest"] = np.frombuffer(hashlib.blake2b(layout, digest_size=16).digest(), np.uint64)
-    header["layout_len"], header["weight"] = len(layout), weight
+    header["digest"] = np.frombuffer(_digest(text), np.uint64)
+    header["layout_len"], header["weight"] = len(text), weight
     if weight:
         for name, view in _views(header["inline"][0], inline).items():
             view[...] = inline[name]
     headers = _gather(communicator, header)[:, 0]
     if (headers["digest"] != header["digest"]).any():
-        _refuse_difference(communicator, layout, int(headers["layout_len"].max()))
-    if not 0 < math.fsum(headers["weight"]) < math.inf:
-        raise InputError(f"the weights of the ranks are {headers['weight'].tolist()}; expected a positive sum")
+        padded = text.ljust(int(headers["layout_len"].max())).encode()
+        _refuse_difference([json.loads(row.tobytes()) for row in _gather(communicator, np.frombuffer(padded, "u1"))])
     return headers
 
 
@@ -110,26 +122,42 @@ def _start_sum(communicator: Communicator, arrays: _Arrays, precision: str, shar
     if share:
         for name, array in arrays.items():
             np.multiply(array, share, out=means[name], dtype=precision)
-    block = _block(joined)
+    block = Block.of_array(joined)
     return communicator.start("all_reduce", block, block, reduction="sum"), means
 
 
+def _inline_means(headers: NDArray[Any], total: float) -> NDArray[Any]:
+    """Scaling the weights by a power of two rounds nothing, and keeps the products finite."""
+    scaled_total, exponent = math.frexp(total)
+    weights = np.ldexp(headers["weight"], -exponent)
+    means: NDArray[Any] = (headers["inline"] * weights[:, None]).sum(axis=0) / scaled_total
+    return means
+
+
 def average(communicator: Communicator, model: Any, weight: Any) -> Any:
-    arrays, own_weight = _arrays_of(model), _checked_weight(weight)
+    try:
+        values, own_weight = _values_of(model), _checked_weight(weight)
+    except InputError as error:
+        with contextlib.suppress(InputError):  # This rank's own error says more.
+            _gather_headers(communicator, str(error), {}, 0)
+        raise
     by_precision: dict[str, _Arrays] = {_NARROW: {}, _WIDE: {}}
-    for name, array in arrays.items():
-        by_precision[_precision(array)][name] = array
+    for name, value in values.items():
+        by_precision[_precision(value)][name] = value.array()
     fits_header = sum(array.size for array in by_precision[_WIDE].values()) <= _INLINE_MAX
     inline = by_precision.pop(_WIDE) if fits_header else {}
 
-    headers = _gather_headers(communicator, arrays, inline, own_weight)
+    layout = {name: [value.shape, _precision(value), _labels_digest(value)] for name, value in values.items()}
+    headers = _gather_headers(communicator, layout, inline, own_weight)
     total = math.fsum(headers["weight"])
+    if not 0 < total < math.inf:
+        raise InputError(f"the weights of the ranks are {headers['weight'].tolist()}; expected a positive sum")
     sums = [
         _start_sum(communicator, part, precision, own_weight / total)
         for precision, part in by_precision.items()
         if part
     ]
-    means = _views((headers["inline"] * headers["weight"][:, None]).sum(axis=0) / total, inline)
+    means = _views(_inline_means(headers, total), inline)
     for request, part in sums:
         request.wait()
         means |= part

@@ -18,7 +18,7 @@ from .errors import InputError
 def _block(array: NDArray[Any]) -> Block:
     if array.dtype.kind not in "biufc" or not array.dtype.isnative:
         raise InputError(f"the array's dtype is {array.dtype}; expected numbers or booleans in native byte order")
-    return Block(array.ctypes.data, array.nbytes, array.dtype.name, array.itemsize, array)
+    return Block.of_array(array)
 
 
 def _input(values: ArrayLike) -> Block:
@@ -94,7 +94,8 @@ class Group:
         Floating-point entries keep their type, and tensors their device. Integer tensors in a list or dictionary are
         rounded and keep their type, and other integers give floating-point numbers.
 
-        Raises InputError on all ranks if their keys or shapes differ. The group then still works.
+        Raises InputError on all ranks if their keys, shapes or labels differ, or if the arguments of any are invalid.
+        The group then still works.
         """
         return _group_average.average(self._communicator, model, weight)
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: MIT
 """gradwire.Group against NumPy. The ranks are threads, so these also need the GIL to be released."""
+import importlib.util
 import os
 import signal
 import socket
@@ -151,10 +152,28 @@ class GroupTest(unittest.TestCase):
         check({"w": usual["w"], "c": usual["b"]}, "'b'.* missing in rank 2")
         check({**usual, "b": np.ones(10)}, "'b'.* float64 in rank 2")
         check(usual, "expected a positive sum", weight=0)
-        self.assertRaisesRegex(gradwire.InputError, "weight is -1", self.groups[0].average, usual, -1)
-        self.assertRaisesRegex(gradwire.InputError, r"entry \['name'\]", self.groups[0].average, {"name": "text"})
+        check(usual, "^weight is -1", weight=-1)
+        check({**usual, "b": None}, r"entry \['b'\]: .* None")
         self.assertRaisesRegex(gradwire.InputError, "expected both", gradwire.Group, 0)
         self.on_all(gradwire.Group.barrier)
+
+    def test_average_stays_in_step_after_one_rank_has_given_an_invalid_weight(self):
+        def rank(group):
+            text = "^weight is nan" if group.rank == 1 else "^rank 1: weight is nan"
+            self.assertRaisesRegex(gradwire.InputError, text, group.average, 100, [1, np.nan, 1][group.rank])
+            return group.average(group.rank)
+        self.assertEqual(self.on_all(rank), [1, 1, 1])
+
+    @unittest.skipUnless(importlib.util.find_spec("pandas"), "needs pandas")
+    def test_average_refuses_tables_whose_labels_differ(self):
+        import pandas as pd
+        counts = [pd.Series({"cat": 3, "dog": 1})] * 2 + [pd.Series({"dog": 4, "cat": 0})]
+        self.on_all(lambda group: self.assertRaisesRegex(gradwire.InputError, "different labels in rank 2",
+                                                         group.average, counts[group.rank]))
+        assert_array_equal(self.on_all(lambda group: group.average(counts[group.rank].sort_index())), [[2, 2]] * 3)
+
+    def test_average_of_numbers_does_not_overflow_with_large_weights(self):
+        self.assertEqual(self.on_all(lambda group: group.average(2.0**1023, 1000)), [2.0**1023] * 3)
 
     def test_mismatch(self):
         self.on_all(lambda group: self.assertRaises(gradwire.MismatchError, group.all_reduce, np.zeros(1 + group.rank)))

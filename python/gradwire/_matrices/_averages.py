@@ -12,7 +12,7 @@ from .. import _whole_models
 from ..errors import InputError
 from . import _arithmetic
 from ._call import Call, Pending
-from ._values import FLOAT32, FLOAT64, Value, refuse_unsupported, result_dtype, value_of, view_of
+from ._values import FLOAT32, FLOAT64, Value, refuse_unsupported, result_dtype, entry_value, view_of
 
 Mean = Callable[[list[Value]], NDArray[Any]]
 
@@ -43,20 +43,13 @@ def terms_of(arrays: Sequence[Any], convert: Callable[[Any], Value]) -> list[Val
     return values
 
 
-def _entry_value(name: str, entry: Any) -> Value:
-    try:
-        return value_of(entry)
-    except InputError as error:
-        raise InputError(f"the entry {name}: {error}") from None
-
-
 class Models:
     """Copies of a model, with the same entries."""
 
     def __init__(self, copies: Sequence[Any]) -> None:
         self._first = copies[0]
         entries = [
-            {name: _entry_value(name, entry) for name, entry in _whole_models.take_apart(copy).items()}
+            {name: entry_value(name, entry) for name, entry in _whole_models.take_apart(copy).items()}
             for copy in copies
         ]
         shapes = [{name: value.shape for name, value in of_copy.items()} for of_copy in entries]

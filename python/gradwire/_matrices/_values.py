@@ -266,6 +266,14 @@ def value_of(given: ArrayLike) -> Value:
     return view_of(real_array(given), () if type(given) is np.ndarray else _axes_of(given))
 
 
+def entry_value(name: str, entry: Any) -> Value:
+    """Is value_of for an entry of a model, which its error names."""
+    try:
+        return value_of(entry)
+    except InputError as error:
+        raise InputError(f"the entry {name}: {error}" if name else str(error)) from None
+
+
 @functools.lru_cache
 def _arithmetic_dtype(*dtypes: np.dtype[Any]) -> np.dtype[Any]:
     common = np.result_type(*set(dtypes))
