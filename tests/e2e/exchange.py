@@ -2,13 +2,12 @@
 # SPDX-License-Identifier: MIT
 """What travels between processes: gradients under each train.reduce, and large samples."""
 import os
-import pathlib
 import random
 import re
 
 from checkpoints import check_whole
-from gradwire import (ALL_NODES, CLASSES, Place, check, finish, listen, main, more_steps, node_rows, wait_until,
-                      workers, write_idx)
+from gradwire import (ALL_NODES, CLASSES, Place, check, finish, listen, main, more_steps, node_rows, shared_queues,
+                      wait_until, workers, write_idx)
 from operation import token_file
 
 
@@ -61,18 +60,15 @@ def peers_with_a_token():
         check_whole(place, "a", "one")
 
 
-def shared_queues(node):
-    return pathlib.Path(f"/proc/{node.pid}/maps").read_text().count("memfd:gradwire-queues")
-
-
 def shared_memory():
-    """Of four nodes on this machine, the one with an impaired link shares no memory.  A neighbour is then killed."""
+    """Nodes whose traffic is impaired, limited or captured share no memory.  A neighbour is then killed."""
     with Place(epochs=100000) as place:
-        _, port = listen(place, "a", 4, *ALL_NODES, "--set", "train.reduce=mesh", "--set", "cluster.min_nodes=2")
-        nodes = [place.node(port) for _ in range(3)] + [place.node(port, "--impair", "loss=1%")]
+        _, port = listen(place, "a", 6, *ALL_NODES, "--set", "train.reduce=mesh", "--set", "cluster.min_nodes=2")
+        networked = (("--impair", "loss=1%"), ("--rate-limit", "1gbit"), ("--pcap", "node.pcap"))
+        nodes = [place.node(port, *words) for words in ((), (), (), *networked)]
         more_steps(place, "a")
         counts = [shared_queues(node) for node in nodes]
-        check(counts == [2, 2, 2, 0], f"the nodes have {counts} neighbours")
+        check(counts == [2, 2, 2, 0, 0, 0], f"the nodes have {counts} neighbours")
         nodes[0].kill()
         wait_until(lambda: shared_queues(nodes[1]) == shared_queues(nodes[2]) == 1, "the release of its memory")
         more_steps(place, "a")

@@ -207,6 +207,11 @@ def wait_for(process, pattern, within=PATIENCE):
     return fail(f"did not say {pattern} in {within} s:\n{process.log.read_text()}")
 
 
+def shared_queues(process):
+    """Returns the number of its neighbours."""
+    return pathlib.Path(f"/proc/{process.pid}/maps").read_text().count("memfd:gradwire-queues")
+
+
 def wait_until(condition, what, within=PATIENCE):
     end = time.monotonic() + within
     interval = 0.001

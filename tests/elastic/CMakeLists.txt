@@ -83,8 +83,10 @@ if(NOT CMAKE_CROSSCOMPILING)
   add_executable(large_member large_member.c)
   target_link_libraries(large_member PRIVATE gradwire gradwire_options)
   set_target_properties(large_member PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
-  gradwire_script_test(NAME e2e_elastic_named_zones LABELS coordinator e2e TIMEOUT 180
-    COMMAND python3 -B tests/elastic/layouts.py ${PROJECT_BINARY_DIR} named_zones)
+  foreach(case named_zones shared_memory)
+    gradwire_script_test(NAME e2e_elastic_${case} LABELS coordinator e2e TIMEOUT 180
+      COMMAND python3 -B tests/elastic/layouts.py ${PROJECT_BINARY_DIR} ${case})
+  endforeach()
   if(TARGET linkemu)
     gradwire_script_test(NAME netem_elastic_on_two_hosts LABELS netns slow TIMEOUT 300
       COMMAND python3 -B tests/elastic/layouts.py ${PROJECT_BINARY_DIR} two_hosts)

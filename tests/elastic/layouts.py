@@ -7,6 +7,7 @@ The case two_hosts needs root and TUN; it exits with 77 without.
 """
 
 import contextlib
+import functools
 import json
 import os
 import re
@@ -20,7 +21,7 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "python"))
 from networks import BUILD, LIMIT_S, Yard, skip_without_tun
 
 # isort: split
-from gradwire import COORDINATOR, check, main
+from gradwire import COORDINATOR, check, main, shared_queues, wait_until
 from ports import free_port
 
 MEMBER = BUILD / "bin-tests/large_member"
@@ -38,17 +39,19 @@ def shown_zones(command, out):
     return sorted((name, sorted(sorted(host.split("+")) for host in hosts.split(", "))) for name, hosts in lines)
 
 
+def start_in(cleanup, *words, **variables):
+    process = subprocess.Popen(words, env=os.environ | variables, stdout=subprocess.PIPE, text=True)
+    cleanup.enter_context(process)
+    cleanup.callback(process.kill)
+    return process
+
+
 def named_zones():
     """Names divide even one machine."""
     with contextlib.ExitStack() as cleanup:
         out, address = cleanup.enter_context(tempfile.TemporaryDirectory()), f"127.0.0.1:{free_port()}"
 
-        def start(*words, **variables):
-            process = subprocess.Popen(words, env=os.environ | variables, stdout=subprocess.PIPE, text=True)
-            cleanup.enter_context(process)
-            cleanup.callback(process.kill)
-            return process
-
+        start = functools.partial(start_in, cleanup)
         group = start(COORDINATOR, "group", "--listen", address, "--nodes", "4", "--use-all-nodes", "--out", out)
         refused = run(MEMBER, address, "x", 4096, 10, GRADWIRE_ZONE="first floor")
         check(refused.returncode == 1, "an invalid zone was accepted")
@@ -63,6 +66,20 @@ def named_zones():
             shown = shown_zones(command, out)
             check(shown == [("east", [["e1", "e2"]]), ("west", [["w1", "w2"]])], f"{command} shows {shown}")
         check(json.loads(run(COORDINATOR, "explain", out, "--json").stdout)["differing"] == 0, "a replay differs")
+
+
+def shared_memory():
+    """The members that may share memory do so, and release that of a neighbour that is killed."""
+    with contextlib.ExitStack() as cleanup:
+        out, address = cleanup.enter_context(tempfile.TemporaryDirectory()), f"127.0.0.1:{free_port()}"
+        start_in(cleanup, COORDINATOR, "group", "--listen", address, "--nodes", "4", "--use-all-nodes", "--out", out)
+        members = [
+            start_in(cleanup, MEMBER, address, name, "4096", "1000000", GRADWIRE_SHARED_MEMORY=setting)
+            for name, setting in (("a", "off"), ("b", ""), ("c", ""), ("d", ""))
+        ]
+        wait_until(lambda: list(map(shared_queues, members)) == [0, 2, 2, 2], "the shared memory")
+        members.pop().kill()
+        wait_until(lambda: list(map(shared_queues, members)) == [0, 1, 1], "the release of its memory")
 
 
 def two_hosts():
@@ -97,4 +114,4 @@ def two_hosts():
 if __name__ == "__main__":
     os.environ.pop("GRADWIRE_ZONE", None)
     os.environ["GRADWIRE_PACK"] = "off"
-    main({"named_zones": named_zones, "two_hosts": two_hosts})
+    main({"named_zones": named_zones, "shared_memory": shared_memory, "two_hosts": two_hosts})
