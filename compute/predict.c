@@ -6,6 +6,7 @@
 #include <cluster/util/cpu_group.h>
 #include <cluster/util/numbers.h>
 #include <cluster/util/text.h>
+#include <compute/stack.h>
 #include <compute/threads.h>
 #include <coordinator/inference/dataset_outputs.h>
 #include <coordinator/inference/loaded_model.h>
@@ -27,28 +28,6 @@ struct compute_model {
     locale_t c_locale;
 };
 
-/* The settings of the calling thread that the command's results rest on. */
-struct thread_settings {
-    fenv_t floating_point;
-    locale_t locale;
-};
-
-/* Returns those of the caller. */
-static struct thread_settings enter(const struct compute_model *model)
-{
-    struct thread_settings settings = {.locale = uselocale(model->c_locale)};
-
-    fegetenv(&settings.floating_point);
-    nn_thread_init();
-    return settings;
-}
-
-static void leave(const struct thread_settings *settings)
-{
-    fesetenv(&settings->floating_point);
-    uselocale(settings->locale);
-}
-
 /* Reading the limits takes longer than many predictions, so a thread keeps them for a second. */
 static struct machine_limits recent_machine(void)
 {
@@ -69,6 +48,42 @@ static int fail(int code, const char *reason, char report[COMPUTE_REPORT_MAX])
     return code;
 }
 
+/* A part of a call that runs the command's code. */
+struct step {
+    int (*run)(void *context, char report[COMPUTE_REPORT_MAX]);
+    void *context;
+    locale_t locale;
+    char *report;
+    int code;
+};
+
+/* The command's results rest on the locale and the floating-point mode of its threads. */
+static void *run_step(void *arg)
+{
+    struct step *step = arg;
+    const locale_t locale = uselocale(step->locale);
+    fenv_t floating_point;
+
+    fegetenv(&floating_point);
+    nn_thread_init();
+    step->code = step->run(step->context, step->report);
+    fesetenv(&floating_point);
+    uselocale(locale);
+    return NULL;
+}
+
+static int run_as_command(const struct compute_model *model,
+                          int (*run)(void *context, char report[COMPUTE_REPORT_MAX]), void *context,
+                          char report[COMPUTE_REPORT_MAX])
+{
+    struct step step = {
+        .run = run, .context = context, .locale = model->c_locale, .report = report};
+
+    if (!compute_with_stack(run_step, &step))
+        return fail(EXIT_OTHER, "cannot start a thread with a larger stack", report);
+    return step.code;
+}
+
 static int report_notes(const struct nn_notes *notes, char report[COMPUTE_REPORT_MAX])
 {
     report[0] = '\0';
@@ -77,15 +92,21 @@ static int report_notes(const struct nn_notes *notes, char report[COMPUTE_REPORT
     return EXIT_DONE;
 }
 
-static int load(struct compute_model *model, const char *config, const char *weights,
-                char report[COMPUTE_REPORT_MAX])
+struct loading {
+    struct compute_model *model;
+    const char *config, *weights;
+};
+
+static int load(void *context, char report[COMPUTE_REPORT_MAX])
 {
+    const struct loading *loading = context;
+    struct compute_model *model = loading->model;
     const struct setup *setup = &model->loaded.setup;
     struct nn_error error = {.key = ""};
 
     model_memory_init(&model->memory, 0);
-    if (loaded_model_read_config(&model->loaded, config, &error) < 0 ||
-        loaded_model_read_weights(&model->loaded, weights, &model->memory, &error) < 0)
+    if (loaded_model_read_config(&model->loaded, loading->config, &error) < 0 ||
+        loaded_model_read_weights(&model->loaded, loading->weights, &model->memory, &error) < 0)
         return fail(EXIT_USAGE, error.text, report);
     if (prediction_has_classes(setup) && prediction_width(setup) > PREDICTION_CLASSES_MAX)
         return fail(EXIT_USAGE, "float32 cannot number so many classes", report);
@@ -108,10 +129,8 @@ int gradwire_compute_model_open(struct compute_model **out, const char *config, 
         return fail(EXIT_OTHER, "not enough memory to load the model", report);
     }
     const struct setup *setup = &model->loaded.setup;
-    const struct thread_settings settings = enter(model);
-    const int code = load(model, config, weights, report);
+    const int code = run_as_command(model, load, &(struct loading){model, config, weights}, report);
 
-    leave(&settings);
     if (code != EXIT_DONE) {
         gradwire_compute_model_free(model);
         return code;
@@ -133,9 +152,17 @@ void gradwire_compute_model_free(struct compute_model *model)
     free(model);
 }
 
-static int parse(struct nn_data *out, const struct setup *setup, const struct compute_input *input,
-                 char report[COMPUTE_REPORT_MAX])
+struct parsing {
+    struct nn_data *out;
+    const struct setup *setup;
+    const struct compute_input *input;
+};
+
+static int parse(void *context, char report[COMPUTE_REPORT_MAX])
 {
+    const struct parsing *parsing = context;
+    const struct setup *setup = parsing->setup;
+    const struct compute_input *input = parsing->input;
     const struct nn_contents contents = {.format = input->elements ? NN_ARRAYS : NN_TABLE,
                                          .name = input->name,
                                          .bytes = input->head,
@@ -154,7 +181,7 @@ static int parse(struct nn_data *out, const struct setup *setup, const struct co
     options.csv.decimal = '.';
     options.csv.encoding = "UTF-8";
     notes.count = 0;
-    const int err = nn_data_parse(out, setup->schema, &contents, &options, &notes, &error);
+    const int err = nn_data_parse(parsing->out, setup->schema, &contents, &options, &notes, &error);
 
     if (err < 0)
         return fail(err == NN_ENOMEM ? EXIT_OTHER : EXIT_USAGE, error.text, report);
@@ -166,12 +193,11 @@ int gradwire_compute_samples_open(struct compute_samples *samples,
                                   const struct compute_input *input,
                                   char report[COMPUTE_REPORT_MAX])
 {
-    const struct thread_settings settings = enter(model);
     struct block block = model->loaded.block;
     struct nn_data data = {.samples = NULL};
-    const int code = parse(&data, &model->loaded.setup, input, report);
+    struct parsing parsing = {&data, &model->loaded.setup, input};
+    const int code = run_as_command(model, parse, &parsing, report);
 
-    leave(&settings);
     if (code != EXIT_DONE)
         return code;
     block.m = nn_dataset_count(data.samples);
@@ -212,6 +238,21 @@ static bool keep_results(void *context, uint64_t first, size_t count, const floa
     return true;
 }
 
+struct fitting {
+    const struct dataset_pass *pass;
+    const struct machine_limits *machine;
+    struct model_memory *memory;
+    uint32_t threads;
+};
+
+static void *fit_threads(void *arg)
+{
+    struct fitting *fitting = arg;
+
+    fitting->threads = dataset_pass_fit(fitting->pass, fitting->machine, 0, fitting->memory);
+    return NULL;
+}
+
 static uint32_t count_threads(struct compute_model *model, const struct dataset_pass *pass,
                               uint32_t limit)
 {
@@ -221,7 +262,9 @@ static uint32_t count_threads(struct compute_model *model, const struct dataset_
 
     if (limit > 0)
         machine.cpu_share = machine.cpu_share > 0 ? min32(machine.cpu_share, limit) : limit;
-    return dataset_pass_fit(pass, &machine, 0, &model->memory);
+    struct fitting fitting = {.pass = pass, .machine = &machine, .memory = &model->memory};
+
+    return compute_with_stack(fit_threads, &fitting) ? fitting.threads : 1;
 }
 
 /* How many of a block's samples one call takes.  The weights are read once for a whole batch. */
@@ -235,6 +278,20 @@ static uint64_t samples_of_call(struct block block, uint32_t threads)
     return (uint64_t)fmin((double)left, threads * each);
 }
 
+struct predicting {
+    struct dataset_pass *pass;
+    struct layer_threads *helpers; /* may be NULL */
+};
+
+static int run_pass(void *context, char report[COMPUTE_REPORT_MAX])
+{
+    const struct predicting *predicting = context;
+    struct nn_error error;
+    const int code = dataset_pass_run(predicting->pass, predicting->helpers, &error);
+
+    return code == EXIT_DONE ? EXIT_DONE : fail(code, error.text, report);
+}
+
 int gradwire_compute_predict(struct compute_model *model, struct compute_samples *samples,
                              float *out, bool wants_scores, char report[COMPUTE_REPORT_MAX])
 {
@@ -246,7 +303,6 @@ int gradwire_compute_predict(struct compute_model *model, struct compute_samples
                                 .block = model->loaded.block,
                                 .receive = keep_results,
                                 .context = &results};
-    struct nn_error error;
 
     results.values = out;
     pass.block.m = samples->count - samples->done;
@@ -258,20 +314,19 @@ int gradwire_compute_predict(struct compute_model *model, struct compute_samples
     const uint32_t threads = cpu_group_allows(&group, fitting);
 
     cpu_group_use(&group, threads);
-    /* New threads inherit the floating-point mode, so this comes before `enter`. */
+    /* New threads inherit the floating-point mode, so this comes before `run_step`. */
     struct layer_threads helpers = {.pool = compute_threads_take(threads, false),
                                     .pool_size = threads,
                                     .count = threads,
                                     .keeps_denormals = true};
-    const struct thread_settings settings = enter(model);
+    struct predicting predicting = {&pass, helpers.pool ? &helpers : NULL};
 
     pass.block.m = samples_of_call(pass.block, helpers.pool ? threads : 1);
-    const int code = dataset_pass_run(&pass, helpers.pool ? &helpers : NULL, &error);
+    const int code = run_as_command(model, run_pass, &predicting, report);
 
-    leave(&settings);
     compute_threads_return(helpers.pool);
     cpu_group_use(&group, 0); /* a forked child may still have the descriptor */
     cpu_group_leave(&group);
     samples->done += pass.block.m;
-    return code == EXIT_DONE ? EXIT_DONE : fail(code, error.text, report);
+    return code;
 }

@@ -5,6 +5,7 @@
 #include <cluster/util/clock.h>
 #include <cluster/util/cpu_group.h>
 #include <cluster/util/numbers.h>
+#include <compute/stack.h>
 #include <compute/threads.h>
 #include <coordinator/dispatch/block_plan.h>
 #include <coordinator/dispatch/local_task.h>
@@ -220,8 +221,16 @@ static void run_tiles(struct run *run)
         run_tasks(run, LOCAL_FINISH, partial_sums_parts(operation));
 }
 
-void local_run(struct operation *operation, struct local_threads threads)
+struct request {
+    struct operation *operation;
+    struct local_threads threads;
+};
+
+static void *run_request(void *arg)
 {
+    const struct request *request = arg;
+    struct operation *operation = request->operation;
+    const struct local_threads threads = request->threads;
     const uint32_t count = count_threads(&operation->block, threads.limit);
     struct strip_pool *strips = has_io(operation) ? strip_pool_open(count + SPARE_STRIPS) : NULL;
     struct run run = {.operation = operation,
@@ -252,4 +261,11 @@ void local_run(struct operation *operation, struct local_threads threads)
         local_context_close(&run.contexts[i]);
     free(run.contexts);
     strip_pool_free(strips);
+    return NULL;
+}
+
+void local_run(struct operation *operation, struct local_threads threads)
+{
+    if (!compute_with_stack(run_request, &(struct request){operation, threads}))
+        operation->error = operation_no_memory;
 }

@@ -5,6 +5,7 @@
 #include <cluster/util/clock.h>
 #include <cluster/util/numbers.h>
 #include <compute/matrices/local_run.h>
+#include <compute/stack.h>
 #include <coordinator/serve/call.h>
 #include <lib/src/error.h>
 #include <lib/src/matrix/service_future.h>
@@ -169,6 +170,24 @@ static void begin(struct gradwire_future *future)
         compute(future);
 }
 
+struct opening {
+    struct gradwire_future *future;
+    struct service_request *request;
+    struct service_layout *layouts;
+};
+
+static void *open_call(void *arg)
+{
+    const struct opening *opening = arg;
+    struct gradwire_future *future = opening->future;
+
+    future->is_open =
+        call_describe(&future->call.operation.block, opening->request, &future->reply) &&
+        call_open(&future->call, &future->cluster->regions, opening->request, opening->layouts,
+                  &future->reply);
+    return NULL;
+}
+
 int future_start(struct gradwire_cluster *cluster, struct service_request *request,
                  const struct future_config *config, struct gradwire_future **out)
 {
@@ -184,8 +203,10 @@ int future_start(struct gradwire_cluster *cluster, struct service_request *reque
     future->report = config->report;
     future->found = config->found;
     future->call.operation.where = OPERATION_LOCAL;
-    future->is_open = call_describe(&future->call.operation.block, request, &future->reply) &&
-                      call_open(&future->call, &cluster->regions, request, layouts, &future->reply);
+    if (!compute_with_stack(open_call, &(struct opening){future, request, layouts})) {
+        free(future);
+        return error_set(GRADWIRE_ENOMEM, "cannot start a thread with a larger stack");
+    }
     if (future->is_open)
         begin(future);
     *out = future;

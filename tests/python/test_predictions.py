@@ -161,6 +161,17 @@ class SharedModelTest(unittest.TestCase):
             child.join(60)
             self.assertEqual(child.exitcode, 0)
 
+    def test_a_thread_with_a_small_stack_loads_the_model_and_predicts(self):
+        def check_on_small_stack():
+            threading.stack_size(128 << 10)
+            with ThreadPoolExecutor(1) as thread:
+                thread.submit(self.check).result()
+
+        child = multiprocessing.get_context("fork").Process(target=check_on_small_stack, daemon=True)
+        child.start()
+        child.join(60)
+        self.assertEqual(child.exitcode, 0)
+
     def test_the_caller_keeps_its_subnormal_numbers(self):
         self.check()
         self.assertGreater((np.array([1e-38], "f4") / 16).view("u4"), 0)
