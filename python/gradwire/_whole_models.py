@@ -58,10 +58,6 @@ def take_apart(model: Any, name: str = "") -> dict[str, Any]:
     return entries
 
 
-def shapes_of(entries: Mapping[str, Any]) -> Shapes:
-    return {name: tuple(np.shape(entry)) for name, entry in entries.items()}
-
-
 def check_same_shapes(copies: Sequence[Shapes], noun: str) -> None:
     """Raises InputError unless all copies have the same names and shapes. The message calls a copy `noun` N."""
     expected = copies[0]
@@ -99,7 +95,8 @@ def put_together(model: Any, means: Mapping[str, NDArray[Any]], name: str = "") 
     items = {key: put_together(child, means, child_name) for key, child_name, child in _children(model, name)}
     if isinstance(model, dict):
         result = copy.copy(model)  # This keeps the class, and the versions that PyTorch attaches to a state_dict.
-        result.update(items)
+        for key, item in items.items():  # The update of a Counter would add.
+            result[key] = item
         return result
     if isinstance(model, Mapping):
         return items

@@ -74,9 +74,10 @@ class Cached:
         return self._cluster.matmul(other, self)
 
     def __array__(self, dtype: object = None, copy: object = None) -> NDArray[Any]:
-        raise InputError("a cached operand stays in the service, but this call needs its values; pass the "
-                         "original array, use a solver of scipy.sparse.linalg, or write `A @ v` or `v @ A` with a "
-                         "dense NumPy array v, not a sparse or masked one (for a DataFrame, use its to_numpy())")
+        raise InputError("a cached operand stays in the service, but this call needs its values; instead of "
+                         "`v.dot(A)`, write `v @ A` or `np.dot(v, A)`. There and in `A @ v`, v must be a dense NumPy "
+                         "array, not a sparse or masked one (for a DataFrame, use its to_numpy()). For other calls, "
+                         "pass the original array, or use a solver of scipy.sparse.linalg")
 
     def __array_ufunc__(self, ufunc: np.ufunc, method: str, *inputs: Any, **options: Any) -> NDArray[Any]:
         """Serves np.matmul, through which NumPy also computes `array @ cached`."""

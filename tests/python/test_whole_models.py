@@ -7,9 +7,13 @@ import unittest
 import numpy as np
 
 from gradwire import InputError
-from gradwire._whole_models import check_same_shapes, put_together, shapes_of, take_apart
+from gradwire._whole_models import check_same_shapes, put_together, take_apart
 
 Layer = collections.namedtuple("Layer", "weight bias")
+
+
+def shapes_of(entries):
+    return {name: np.shape(entry) for name, entry in entries.items()}
 
 
 def compare(*models):

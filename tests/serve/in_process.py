@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """gradwire.matmul, gradwire.average and gradwire.nearest, which compute in the caller's process."""
 
+import collections
 import ctypes
 import itertools
 import multiprocessing
@@ -149,6 +150,13 @@ def threads_and_forks():
         list(busy)
 
 
+def small_stack():
+    rows = integers((300, 300))
+    threading.stack_size(64 << 10)  # The sorting of many matches needs more.
+    with ThreadPoolExecutor(1) as thread:
+        same(thread.submit(gradwire.nearest, rows, top=299).result(), gradwire.nearest(rows, top=299))
+
+
 def ctrl_c():
     """The thread that sends it runs only because the call has released the GIL."""
 
@@ -177,6 +185,7 @@ def whole_models():
 
     models, weights = [new_model() for _ in range(3)], [1, 2, 3]
     models[1] = dict(reversed(models[1].items()))
+    assert gradwire.average([collections.Counter(a=2), collections.Counter(a=4)]) == {"a": 3}
     local = gradwire.average(models, weights)
     assert list(local) == list(models[0]) and type(local["layers"][1]) is tuple
     for mean, *terms in zip(*map(entries, [local, *models]), strict=True):
@@ -215,6 +224,7 @@ def numpy_functions_and_restarts():
                 same(product, a @ x)
             same(np.dot(kept, x, out=np.empty(30, "f4")), a @ x)
             assert np.shape(kept) == a.shape
+            expect.assertRaisesRegex(gradwire.InputError, r"instead of `v.dot\(A\)`, write `v @ A`", x.dot, kept.T)
             for axes in (None, (1, 0, -1)):
                 same(cluster.add(np.transpose(cluster.cache(stack), axes), 0), np.transpose(stack, axes))
             expect.assertRaisesRegex(gradwire.InputError, "cannot transpose", np.transpose, kept, (0, 0))
@@ -251,6 +261,7 @@ if __name__ == "__main__":
         no_copy_and_no_process,
         other_blas_is_left_alone,
         threads_and_forks,
+        small_stack,
         ctrl_c,
         whole_models,
         numpy_functions_and_restarts,

@@ -55,6 +55,7 @@ def ambiguous_sums(cluster):
         raises(gradwire.InputError, "one has no labels", cluster.average, terms)
     assert np.array_equal(cluster.average([frame, frame.to_numpy(), frame], [1, 1, 2]), frame)
     assert np.array_equal(cluster.average([frame, 0 * frame, frame[::-1]], [1, 2, 1]), (frame + frame[::-1]) / 4)
+    raises(gradwire.InputError, "has the shape", cluster.average, [frame, frame.iloc[0]])
     raises(gradwire.InputError, "labels repeat", cluster.add, labelled([0, 1] * 9), labelled([1, 0] * 9))
     nested, other = (pd.MultiIndex.from_tuples(PAIRS, names=names) for names in (["p", "q"], ["p", "r"]))
     for labels in (other[::-1], pd.Index(list("xxy"), name="p")):
@@ -122,7 +123,10 @@ def like_xarray():
         square = a.drop_vars(["x", "y"])
         raises(gradwire.InputError, "dimensions", cluster.nearest, square, square.T, top=1, metric="dot")
         raises(gradwire.InputError, "one has no labels", cluster.average, [a, a.values, a.T])
-        assert np.array_equal(cluster.average([a, a, a[0]], [1, 1, 2]), (a + a[0]) / 2)
+        assert np.array_equal(cluster.average([a[:2], 3 * a[:2].T]), 2 * a[:2])
+        column = pd.DataFrame(np.ones((3, 1)))
+        for terms in ([a, a[0]], [square[0], column], [square[:1], pd.DataFrame(a.values)]):
+            raises(gradwire.InputError, "has the shape", gradwire.average, terms)
         unnamed = xarray.DataArray(a.values)
         assert np.array_equal(cluster.matmul(unnamed, unnamed[:, 0]), a.values @ a.values[:, 0])
         raises(gradwire.InputError, "dimensions", cluster.matmul, a, named(z="fde", y="fde"))
@@ -144,6 +148,7 @@ def check_arrow_tables(cluster):
         assert not cluster.nearest(moved, corpus, top=1, metric="euclidean").scores.any()
         assert np.array_equal(cluster.add(corpus, table), 2 * frame)
         raises(gradwire.InputError, "not aligned", cluster.average, [corpus, moved])
+    raises(gradwire.InputError, "has the shape", cluster.average, [table, table.slice(0, 1)])
     raises(gradwire.InputError, "label 'z'", cluster.nearest, table.rename_columns(list("xyw")), table, top=1)
 
 

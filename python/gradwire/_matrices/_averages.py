@@ -2,6 +2,7 @@
 """The operands of `average`: arrays of one shape, or whole models."""
 
 import itertools
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
@@ -35,11 +36,19 @@ def are_models(copies: Sequence[Any], out: NDArray[Any] | None) -> bool:
     return has_containers
 
 
+def _shape_in_order_of(first: Value, value: Value) -> tuple[int, ...]:
+    """xarray's dimensions are matched by name, so their order may differ."""
+    names, wanted = ([axis.name for axis in each.axes] for each in (value, first))
+    if len(set(names)) < len(names) or Counter(names) != Counter(wanted):
+        return value.shape
+    return tuple(value.shape[names.index(name)] for name in wanted)
+
+
 def terms_of(arrays: Sequence[Any], convert: Callable[[Any], Value]) -> list[Value]:
-    """Only operands that all have labels may differ in shape, since their labels say what belongs together."""
     values = list(map(convert, arrays))
-    if not all(value.axes for value in values):
-        _whole_models.check_same_shapes([{"": value.shape} for value in values], "operand")
+    are_labelled = all(value.axes for value in values)
+    shapes = [_shape_in_order_of(values[0], value) if are_labelled else value.shape for value in values]
+    _whole_models.check_same_shapes([{"": shape} for shape in shapes], "operand")
     return values
 
 
