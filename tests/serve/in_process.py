@@ -152,9 +152,10 @@ def threads_and_forks():
 
 def small_stack():
     rows = integers((300, 300))
-    threading.stack_size(64 << 10)  # The sorting of many matches needs more.
+    threading.stack_size(64 << 10)  # Sorting many matches needs more, as do products of bytes.
     with ThreadPoolExecutor(1) as thread:
         same(thread.submit(gradwire.nearest, rows, top=299).result(), gradwire.nearest(rows, top=299))
+        same(thread.submit(gradwire.matmul, rows.astype("i1"), rows.astype("i1")).result(), rows @ rows)
 
 
 def ctrl_c():
