@@ -183,17 +183,22 @@ class Request:
             self._communicator.release(self._handle, self._buffers)
 
 
+def read_dead_ms(default: int) -> int:
+    """Returns for how long a peer may be silent, or 0 for no limit."""
+    text = os.environ.get("GRADWIRE_DEAD_MS") or str(default)
+    if not text.isdecimal():
+        raise InputError(f"GRADWIRE_DEAD_MS is {text!r}; expected a whole number of milliseconds")
+    return _int32("GRADWIRE_DEAD_MS", int(text))
+
+
 class Communicator:
     def __init__(self, rank: int, size: int, *, rendezvous: str | None = None, route_to: str | None = None,
                  bind: str | None = None, timeout: float | None = None, impair: str | None = None,
                  key_file: KeyFile = None, interfaces: str | None = None, flags: int = 0,
                  io_threads: int | None = None, default_dead_ms: int = 0) -> None:
-        dead_ms = os.environ.get("GRADWIRE_DEAD_MS") or str(default_dead_ms)
-        if not dead_ms.isdecimal():
-            raise InputError(f"GRADWIRE_DEAD_MS is {dead_ms!r}; expected a whole number of milliseconds")
         options = Options(ctypes.sizeof(Options), _int32("rank", rank), _int32("world_size", size), _text(rendezvous),
                           _text(bind or os.environ.get("GRADWIRE_BIND")), _text(route_to),
-                          _milliseconds("timeout", timeout), _int32("GRADWIRE_DEAD_MS", int(dead_ms)),
+                          _milliseconds("timeout", timeout), read_dead_ms(default_dead_ms),
                           _text(impair or os.environ.get("GRADWIRE_IMPAIR")), own_key_path(key_file),
                           _text(interfaces), _text(os.environ.get("GRADWIRE_ADVERTISE")), flags,
                           _io_threads(io_threads))

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from ._binding import ALL_LISTENING
-from ._communicator import Communicator
+from ._communicator import Communicator, read_dead_ms
 from ._finished import is_supervised
 from ._keys import KeyFile
 from ._launcher import find_launcher
@@ -63,7 +63,7 @@ def _join_run(options: Options) -> Communicator:
     if options.timeout is not None and not options.timeout > 0:
         raise InputError(f"timeout is {options.timeout}; expected a positive number of seconds")
     with contextlib.closing(Enrolment(options.timeout or _TIMEOUT_S)) as enrolment:
-        rank, size, is_local = enrolment.wait_for_place()
+        rank, size, is_local = enrolment.wait_for_place(read_dead_ms(_DEAD_MS))
         communicator = Communicator(
             rank,
             size,

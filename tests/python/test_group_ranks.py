@@ -87,6 +87,16 @@ class FaultTest(RunCase):
                 host, _ = self.run_on("a", f"{code}:before", environment={"BROKEN": "1"})
                 self.expect_failure(host, rf"PeerError: the script on \S+ {ending} before it joined the group")
 
+    def test_a_machine_that_is_lost_between_two_groups_fails_the_run(self):
+        second = (
+            "os.environ['GRADWIRE_DEAD_MS'] = '100'\nsignal.pause() if group.rank else gradwire.Group(timeout=60)\n"
+        )
+        self.write({"train.py": SCRIPT + "sys.stdout.flush()\n" + second})
+        host, joiner = self.run_on("a", "0:later")
+        joiner.wait_for("rank 1 of 2")
+        joiner.kill()
+        self.expect_failure(host, r"PeerError: rank 1 on \S+ was lost before it joined the group")
+
     def test_a_pool_outlasts_a_failure_and_leaves_out_a_further_machine(self):
         host, first = self.run_on("a", "1:kill", "--pool", "lab", join=["--stay"])
         self.expect_failure(host, r"rank 1 on \S+ was killed by signal 9")

@@ -39,11 +39,11 @@ class Enrolment:
                 return message
         raise Timeout(f"not all ranks have created their Group after a timeout of {self._timeout_s:g} s")
 
-    def wait_for_place(self) -> Place:
+    def wait_for_place(self, dead_ms: int) -> Place:
         """Raises SystemExit with code 0 on a machine that is not needed, where the script must not go on alone."""
         end_set_up()
         instance, member = os.environ["GRADWIRE_INSTANCE"], int(os.environ["GRADWIRE_LOCAL_MEMBER"])
-        self._link.send("enrol", instance=instance, member=member, network=loopback_identity())
+        self._link.send("enrol", instance=instance, member=member, network=loopback_identity(), dead_ms=dead_ms)
         answer = self._answer("place", "spare")
         if answer["type"] == "spare":
             log(f"the script ends on this machine, which is not needed: the host has --nodes {answer['nodes']}")

@@ -8,6 +8,7 @@ Until a member asks, nothing here has an effect, since an elastic group outlives
 
 import dataclasses
 import threading
+import time
 from collections.abc import Callable
 
 from ..._terminal import counted, log
@@ -141,7 +142,16 @@ class Ranks:
         if self._wait(link, lambda: len(meeting.addresses) == size):
             link.send("contacts", addresses=[meeting.addresses[other] for other in range(size)])
 
-    def _meet(self, link: Link, member: tuple[str, int], network: str) -> _Meeting | None:
+    def _check_presence(self, absent_since: dict[str, float], dead_ms: int) -> None:
+        """Between two groups, no rank can notice that a machine is lost. It may also just be connecting again."""
+        now, present = time.monotonic(), {HOST, *self._joiners()}
+        for machine in self._chosen:
+            if machine in present:
+                absent_since.pop(machine, None)
+            elif 0 < dead_ms <= 1000 * (now - absent_since.setdefault(machine, now)):
+                self._fail(f"{self._describe(machine)} was lost before it joined the group")
+
+    def _meet(self, link: Link, member: tuple[str, int], network: str, dead_ms: int) -> _Meeting | None:
         """Waits until the member has a rank or is not needed. Returns None if it was refused."""
         machine = member[0]
         with self._lock:
@@ -149,8 +159,16 @@ class Ranks:
             if not self._is_spare(machine):
                 meeting.networks[member] = network
                 self._advance()
+        absent_since: dict[str, float] = {}
+
+        def has_answer() -> bool:
+            if meeting.ranks or self._is_spare(machine):
+                return True
+            self._check_presence(absent_since, dead_ms)
+            return False
+
         try:
-            return meeting if self._wait(link, lambda: meeting.ranks or self._is_spare(machine)) else None
+            return meeting if self._wait(link, has_answer) else None
         except Error:
             with self._lock:
                 if not meeting.ranks:
@@ -161,7 +179,7 @@ class Ranks:
         """Runs on the thread of a member's connection."""
         self._post(RanksRequested())
         member = machine, request["member"]
-        if meeting := self._meet(link, member, request["network"]):
+        if meeting := self._meet(link, member, request["network"], request["dead_ms"]):
             if member in meeting.ranks:
                 self._exchange_addresses(link, meeting, meeting.ranks.index(member))
             else:

@@ -43,7 +43,7 @@ _FIELDS: dict[str, dict[str, Any]] = {
     "locate": {"convert": [str]},
     "located": {"repository": str, "commit": str, "converts": bool, "packed": dict},
     "deliver": {"instance": str},
-    "enrol": {"instance": str, "member": int, "network": str},
+    "enrol": {"instance": str, "member": int, "network": str, "dead_ms": int},
     "place": {"rank": int, "size": int, "is_local": bool},
     "spare": {"nodes": int},
     "contact": {"addresses": str},
