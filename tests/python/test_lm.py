@@ -4,6 +4,9 @@ import contextlib
 import functools
 import gc
 import io
+import os
+import subprocess
+import sys
 import tempfile
 import unittest
 from pathlib import Path
@@ -47,6 +50,22 @@ class LoggedCase(Case):
         gc.collect()  # earlier models must leave the device before it is measured
 
 
+# Prints the growth over 200 shapes, after 200 others have filled the caches.
+GROWTH_BY_LENGTHS = """
+import torch
+from gradwire import _devices
+from gradwire.torch._lm import _fused, _products
+
+_fused.fuse(torch.nn.Identity())
+weight, used = torch.ones(256, 256), []
+for first in (4, 204):
+    for tokens in range(first, first + 200):
+        _products.product(torch.ones(tokens, 256), weight)
+    used.append(_devices.used_bytes(torch.device("cpu")))
+print(used[1] - used[0])
+"""
+
+
 def results_of(function, *tensors):
     """Returns its output, and the gradients for a fixed one of the output."""
     leaves = [tensor.clone().requires_grad_() for tensor in tensors]
@@ -65,6 +84,16 @@ class CpuKernels(unittest.TestCase):
         tensors = torch.randn(2, 9, 300), torch.randn(260, 300), torch.randn(260)
         self.assert_same(results_of(_products.linear, *tensors), results_of(torch.nn.functional.linear, *tensors), 1e-5)
 
+    def test_a_model_may_change_the_outputs_of_a_large_layer_in_place(self):
+        """OLMo clamps them."""
+        torch.manual_seed(0)
+        x, layer = torch.randn(2, 9, 300), torch.nn.Linear(300, 260, bias=False).requires_grad_(False)
+        layer.weight.data = layer.weight.bfloat16().float()
+        expected = results_of(lambda x: layer(x).clamp_(-1, 1), x)
+        for stored in (layer.weight, layer.weight.bfloat16()):  # The second is restored in each pass.
+            layer.weight.data = stored
+            self.assert_same(results_of(lambda x: _frozen._linear(layer, x).clamp_(-1, 1), x), expected, 1e-5)
+
     def test_short_attention_equals_that_in_float32(self):
         torch.manual_seed(0)
         with_opening = torch.full((1, 1, 20, 27), -torch.inf).triu(8)
@@ -75,6 +104,13 @@ class CpuKernels(unittest.TestCase):
             short = functools.partial(attend_short, mask=None if mask is None else mask.bfloat16(), scale=scale)
             self.assert_same(results_of(lambda *parts, short=short: short(*parts).transpose(1, 2), *tensors),
                              results_of(plain, *tensors), 0.02)
+
+
+class KernelCaches(unittest.TestCase):
+    def test_products_of_ever_new_lengths_do_not_make_a_process_grow(self):
+        environment = {name: value for name, value in os.environ.items() if not name.endswith("_CACHE_CAPACITY")}
+        growth = subprocess.check_output([sys.executable, "-c", GROWTH_BY_LENGTHS], env=environment, timeout=200)
+        self.assertLess(int(growth), 32 << 20)
 
 
 class Methods(LoggedCase):

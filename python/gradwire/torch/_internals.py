@@ -153,7 +153,8 @@ def onednn_linear() -> Any:
     """A function that computes `x @ weight.T` with oneDNN and without autograd, or None. It is only for x86."""
     is_x86 = torch.backends.cpu.get_cpu_capability() in ("AVX2", "AVX512")
     operator = _find("torch:ops.mkldnn._linear_pointwise.default") if is_x86 else None
-    return operator and (lambda x, weight: operator(x, weight, None, "none", [], ""))
+    # For a batch it returns a view, which a model may not change in place if an autograd function has returned it.
+    return operator and (lambda x, weight: operator(x, weight, None, "none", [], "").detach())
 
 
 def is_unshared(tensor: Tensor) -> bool:

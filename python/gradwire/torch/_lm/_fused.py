@@ -11,6 +11,7 @@ import torch
 from torch import Tensor, nn
 
 from ._frozen import Matrix, compute_dtype, is_linear, use_fastest_library, with_forward
+from ._products import limit_cached_kernels
 
 _ADAPTER = "default"
 _PROJECTIONS = ("gate_proj", "up_proj", "down_proj")
@@ -114,6 +115,7 @@ def _is_plain_gated(module: Any) -> bool:
 
 def fuse(model: nn.Module) -> None:
     """Changes the modules that it recognizes, and leaves the others to PEFT."""
+    limit_cached_kernels()
     module: Any
     for module in model.modules():
         if _is_plain_gated(module):

@@ -5,6 +5,7 @@ PyTorch multiplies float32 with MKL, which has half of oneDNN's speed on AMD's C
 through oneDNN.
 """
 
+import os
 from typing import Any
 
 import torch
@@ -13,6 +14,17 @@ from torch import Tensor, nn
 from .._internals import onednn_linear
 
 _TOKENS_MIN, _WEIGHT_VALUES_MIN = 4, 1 << 16  # below these, oneDNN's fixed cost for a call outweighs its speed
+_CACHED_SHAPES = 96  # more than the products of one block in one pass have
+
+
+def limit_cached_kernels() -> None:
+    """Has an effect only before oneDNN's first product in this process. The user's settings win.
+
+    The kernel for a shape takes more than 0.5 MiB, and oneDNN and PyTorch each keep those of 1024 shapes. Nearly every
+    pass has a new length, so a run would grow far beyond its memory plan.
+    """
+    for name in ("ONEDNN_PRIMITIVE_CACHE_CAPACITY", "LRU_CACHE_CAPACITY"):
+        os.environ.setdefault(name, str(_CACHED_SHAPES))
 
 
 def _prefers_onednn(x: Tensor, weight: Tensor) -> bool:
