@@ -2,9 +2,12 @@
 #include <blocks/search/few_rows.h>
 
 #include <blocks/elements.h>
+#include <cluster/collective/half.h>
 #include <cluster/collective/vectorised.h>
 #include <cluster/util/numbers.h>
+#include <nn/blas.h>
 
+#include <float.h>
 #include <math.h>
 #include <string.h>
 
@@ -13,20 +16,35 @@ enum {
     A_ROWS_MIN = 2 * GROUP,
     /* In the time of one term: finishing a pair's score, and what the filter takes for a row. */
     PAIR_COST = 24,
-    FILTERED_ROW_COST = 2800
+    FILTERED_ROW_COST = 2800,
+    DOUBTS_MAX = GROUP / 8,       /* with more such rows, scoring the whole group is faster */
+    IN_DOUBT = FILTERED_ROW_COST, /* no column has this number */
+    KEYED_COLUMNS_MIN = 6         /* fewer are scored in the time that their keys would take */
 };
 
 enum { QUAD = 4 };
 
 typedef double quad __attribute__((vector_size(QUAD * sizeof(double))));
 
-/* All arrays are of doubles, and their last index is the row of A within its group. */
+/* In float32, a . vector + bias rises with a pair's score.  Under the distance, B's first row is
+ * subtracted from the vectors, which keeps the rounding errors small far from the origin. */
+struct keys {
+    float *vectors;          /* (k, n) */
+    float *biases;           /* (n) */
+    float *products;         /* (GROUP, n) */
+    float (*columns)[GROUP]; /* (n); the same, transposed */
+    double length;           /* no vector has a greater sum of magnitudes */
+    double offset;           /* no bias exceeds length * offset */
+};
+
+/* An index up to GROUP is the row of A within its group. */
 struct group {
     double (*values)[GROUP]; /* (k) */
     double (*scores)[GROUP]; /* (n); NaN once that match has been taken */
     double *squares;
     double *b; /* (n, k) */
     struct scored_row *b_rows;
+    struct keys keys;
 };
 
 bool few_rows_suit(const struct block *block)
@@ -37,13 +55,17 @@ bool few_rows_suit(const struct block *block)
 
 static struct group lay_out(const struct block *block, struct scratch_layout *layout)
 {
-    struct group group;
+    struct group group = {.keys.length = 0};
 
     group.values = scratch_take(layout, block->k, sizeof *group.values);
     group.scores = scratch_take(layout, block->n, sizeof *group.scores);
     group.squares = scratch_take(layout, GROUP, sizeof *group.squares);
     group.b = scratch_take(layout, block->n * block->k, sizeof *group.b);
     group.b_rows = scratch_take(layout, block->n, sizeof *group.b_rows);
+    group.keys.vectors = scratch_take(layout, block->k * block->n, sizeof(float));
+    group.keys.biases = scratch_take(layout, block->n, sizeof(float));
+    group.keys.products = scratch_take(layout, GROUP * block->n, sizeof(float));
+    group.keys.columns = scratch_take(layout, block->n, sizeof *group.keys.columns);
     return group;
 }
 
@@ -75,7 +97,7 @@ static inline void transpose(double (*restrict values)[GROUP], const void *rows,
             values[i][row] = element_at(rows, f64, row * k + i);
 }
 
-/* The lanes beyond a last, shorter group keep the rows of the group before it. */
+/* The lanes beyond a last, shorter group keep earlier rows, or zeros. */
 WIDELY_VECTORISED static void load_rows(const struct group *group, const struct block *block,
                                         const void *a, size_t first, size_t count)
 {
@@ -161,6 +183,129 @@ WIDELY_VECTORISED static void take_best(const struct group *group, size_t column
     }
 }
 
+static void prepare_keys(struct group *group, const struct block *block)
+{
+    const bool subtracts = block->search.metric == SEARCH_EUCLIDEAN;
+    struct keys *keys = &group->keys;
+
+    for (size_t column = 0; column < block->n; column++) {
+        const double *b = group->b + column * block->k, square = group->b_rows[column].square;
+        const double scale = square > 0 ? 1 / sqrt(square) : 1;
+        double length = 0, bias = 0;
+
+        for (size_t i = 0; i < block->k; i++) {
+            const double value = subtracts ? b[i] - group->b[i] : b[i] * scale;
+
+            keys->vectors[i * block->n + column] = (float)value;
+            length += fabs((double)(float)value);
+            bias -= subtracts ? value * (b[i] + group->b[i]) / 2 : 0;
+            if (subtracts && fabs(b[i]) > keys->offset)
+                keys->offset = fabs(b[i]);
+        }
+        keys->biases[column] = (float)bias;
+        keys->length = fmax(keys->length, length);
+    }
+}
+
+/* If two keys of one of these rows differ by more, their exact scores have the same order.  It
+ * covers the rounding of both keys in any order of summation, that of the scores, and underflow. */
+static inline float key_margin(const struct keys *keys, const float *rows, size_t k)
+{
+    int32_t largest_bits = 0;
+    float largest;
+
+    for (size_t i = 0; i < GROUP * k; i++) {
+        int32_t bits;
+
+        memcpy(&bits, rows + i, sizeof bits);
+        bits &= (int32_t)F32_MAGNITUDE;
+        largest_bits = bits > largest_bits ? bits : largest_bits;
+    }
+    memcpy(&largest, &largest_bits, sizeof largest);
+    const double reach = (double)largest + keys->offset, key_max = keys->length * reach;
+    const double square_max = keys->offset > 0 ? (double)k * reach * reach : 0;
+    const double error = (double)FLT_EPSILON * key_max + DBL_EPSILON * square_max;
+
+    return key_max < (double)FLT_MAX / 4 ? (float)((double)(k + 8) * error) + FLT_MIN : INFINITY;
+}
+
+/* Finds the best column of each of GROUP rows, and returns how many of them are IN_DOUBT. */
+WIDELY_VECTORISED static uint32_t choose_by_keys(const struct keys *keys, const struct block *block,
+                                                 const float *rows, uint32_t *restrict places)
+{
+    const size_t n = block->n, k = block->k, row_len = n * sizeof(float);
+    const struct nn_gemm gemm = {.m = GROUP,
+                                 .n = n,
+                                 .k = k,
+                                 .a = rows,
+                                 .b = keys->vectors,
+                                 .c = keys->products,
+                                 .lda = k,
+                                 .ldb = n,
+                                 .ldc = n};
+    float best[GROUP], second[GROUP];
+    uint32_t doubts = 0;
+
+    nn_multiply(&(struct nn_products){.first = gemm, .count = 1});
+    elements_transpose(&(struct panel){0, GROUP, row_len, row_len}, keys->products, false,
+                       keys->columns, sizeof *keys->columns);
+    for (size_t row = 0; row < GROUP; row++)
+        best[row] = second[row] = -INFINITY;
+    for (uint32_t column = 0; column < n; column++) {
+        for (size_t row = 0; row < GROUP; row++) {
+            const float key = keys->columns[column][row] + keys->biases[column];
+            const float loser = key < best[row] ? key : best[row];
+
+            places[row] ^= (places[row] ^ column) & -(uint32_t)(key > best[row]);
+            second[row] = loser > second[row] ? loser : second[row];
+            best[row] = key > best[row] ? key : best[row];
+        }
+    }
+    const float margin = key_margin(keys, rows, k);
+    for (size_t row = 0; row < GROUP; row++) {
+        places[row] = best[row] - second[row] > margin ? places[row] : IN_DOUBT;
+        doubts += places[row] == IN_DOUBT;
+    }
+    return doubts;
+}
+
+static uint32_t choose_by_scores(const struct group *group, const struct block *block,
+                                 struct scored_row row)
+{
+    struct match best = {.score = -(double)INFINITY};
+
+    for (uint32_t column = 0; column < block->n; column++) {
+        const double score = exact_score(block, row, group->b_rows[column]);
+
+        if (score > best.score)
+            best = (struct match){.column = column, .score = score};
+    }
+    return best.column;
+}
+
+/* Scores only the best match of each of the GROUP rows from `first` on, if the keys can tell it. */
+static bool take_by_keys(const struct group *group, const struct block *block, const float *a,
+                         size_t first, struct match *out)
+{
+    uint32_t places[GROUP] = {0};
+    struct scored_row rows[GROUP];
+    struct scored_pair pairs[GROUP];
+
+    if (choose_by_keys(&group->keys, block, a + first * block->k, places) > DOUBTS_MAX)
+        return false;
+    for (size_t row = 0; row < GROUP; row++) {
+        rows[row] = (struct scored_row){.values = a + (first + row) * block->k};
+        if (block->search.metric == SEARCH_COSINE)
+            rows[row].square = exact_score_row(block, a, first + row).square;
+        if (places[row] == IN_DOUBT)
+            places[row] = choose_by_scores(group, block, rows[row]);
+        pairs[row] = (struct scored_pair){&rows[row], &group->b_rows[places[row]], &out[row].score};
+        out[row].column = places[row];
+    }
+    exact_score_pairs(block, pairs, GROUP);
+    return true;
+}
+
 /* The rows' matches lie at the end of the list, `top` for each.  Those below a bound are dropped.
  */
 static void keep_matches(const struct search_task *task, size_t first, size_t count, size_t top)
@@ -183,22 +328,32 @@ static void keep_matches(const struct search_task *task, size_t first, size_t co
 void few_rows_search(void *scratch, const struct block *block, const void *const operands[2],
                      const struct search_task *task)
 {
-    const struct group group = lay_out(block, &(struct scratch_layout){.memory = scratch});
+    struct group group = lay_out(block, &(struct scratch_layout){.memory = scratch});
     const size_t top = min(block->search.top, block->n);
+    const bool has_keys =
+        top == 1 && !block->f64 && block->k >= EXACT_SCORE_LANES && block->n >= KEYED_COLUMNS_MIN;
+    size_t failures = 0; /* groups for which the keys were in vain, as they are among many ties */
 
     for (size_t i = 0; i < block->n * block->k; i++)
         group.b[i] = element_at(operands[BLOCK_B], block->f64, i);
     for (size_t column = 0; column < block->n; column++)
         group.b_rows[column] = exact_score_row(block, operands[BLOCK_B], column);
-    for (size_t row = 0; row < GROUP; row++)
-        group.squares[row] = 0;
+    memset(group.squares, 0, GROUP * sizeof *group.squares);
+    memset(group.values, 0, block->k * sizeof *group.values);
+    if (has_keys)
+        prepare_keys(&group, block);
     for (size_t first = 0; first < block->m; first += GROUP) {
         const size_t count = min(GROUP, block->m - first);
+        const bool tries_keys = has_keys && count == GROUP && 2 * failures <= first / GROUP;
+        struct match *out = task->list->all + task->list->count;
 
-        load_rows(&group, block, operands[BLOCK_A], first, count);
-        score_rows(&group, block);
-        for (size_t rank = 0; rank < top; rank++)
-            take_best(&group, block->n, count, task->list->all + task->list->count + rank, top);
+        if (!tries_keys || !take_by_keys(&group, block, operands[BLOCK_A], first, out)) {
+            failures += tries_keys;
+            load_rows(&group, block, operands[BLOCK_A], first, count);
+            score_rows(&group, block);
+            for (size_t rank = 0; rank < top; rank++)
+                take_best(&group, block->n, count, out + rank, top);
+        }
         keep_matches(task, first, count, top);
     }
 }

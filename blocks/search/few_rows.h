@@ -5,7 +5,9 @@
 /*
  * The best matches of many rows among a few, such as the centres of k-means.  Preparing a row of A
  * for the filter would cost more than all its exact scores.  So every pair is scored, with one row
- * of A in each lane of a vector.  The result is that of any other search of the tile.
+ * of A in each lane of a vector.  If only the best match of long float32 rows is wanted, a product
+ * in float32 usually shows which pair that is, and only that one is scored.  Either way, the result
+ * is that of any other search of the tile.
  */
 
 #include <blocks/search/search_tile.h>

@@ -52,10 +52,14 @@ def thin_shapes():
     for left, right in (
         ((40000,), (40000,)),
         ((3, 20000), (20000, 2)),
+        ((75,), (75, 9001)),
         ((500, 3, 3), (500, 3, 3)),
         ((9, 40), (7, 40, 1)),
     ):
         a, b = integers(left), integers(right)
+        same(gradwire.matmul(a, b), a @ b)
+    for dtype, vectors in itertools.product(("f4", "f8"), (1, 3)):
+        a, b = integers((75, 9001), dtype).T, integers((75, vectors), dtype)
         same(gradwire.matmul(a, b), a @ b)
     a, b = np.ones((20, 21), "f4"), np.ones((21, 3), "f4")
     a[4, 0], a[7] = np.inf, 1e-42
@@ -73,9 +77,13 @@ def bits_of_the_command():
             e2e.finish(place.coordinator("matmul", *paths[:2], "-o", paths[2], "--standalone", 2))
             wider = np.zeros((m, k + 3), "f4")
             wider[:, :k] = a
+            expected = np.load(paths[2])
+            if min(m, n) == 1:  # It has tiles of its own, which must not depend on threads or layout either.
+                np.testing.assert_allclose(gradwire.matmul(a, b), expected, atol=1e-3)
+                expected = gradwire.matmul(a, b)
             for left in (a, wider[:, :k], np.load(paths[0], mmap_mode="r")):
                 for multiply in (gradwire.matmul, one.matmul, three.matmul):
-                    same(multiply(left, b), np.load(paths[2]), f"{m} {n} {k}")
+                    same(multiply(left, b), expected, f"{m} {n} {k}")
 
 
 def few_rows():
@@ -98,6 +106,22 @@ def few_rows():
     same(near.indices, np.where(found.scores <= 6, found.indices, -1))
     a[77, 2] = np.nan
     expect.assertRaisesRegex(gradwire.InputError, r"a\[77, 2\] is nan", gradwire.nearest, a, b, top=1, metric="dot")
+
+
+def best_of_few_rows():
+    """Float32 cannot order the near ties. A search for two matches scores every pair in float64."""
+    places = ((1, 0), (1, 1e4), (1e-22, 0), (1e-41, 0), (1e19, 0), (1e37, 0))
+    for metric, (scale, offset), (n, k), gap in itertools.product(
+        ("cosine", "dot", "euclidean"), places, ((16, 128), (7, 19), (40, 33)), (0, 1e-7, 1e-5, 1)
+    ):
+        a, b = rng.standard_normal((650, k)), rng.standard_normal((n, k))
+        b[5] = b[2] + gap * rng.standard_normal(k)
+        a[::50] = (b[0] + b[1]) / 2
+        a[300:340] *= 1e18 if scale <= 1 else 1e-18
+        a, b = ((rows * scale + offset).astype("f4") for rows in (a, b))
+        one, two = (gradwire.nearest(a, b, top=top, metric=metric) for top in (1, 2))
+        same(one.indices, two.indices[:, :1], f"{metric} {scale} {offset} {n} {gap}")
+        same(one.scores, two.scores[:, :1])
 
 
 def no_copy_and_no_process():
@@ -259,6 +283,7 @@ if __name__ == "__main__":
         thin_shapes_with_each_kernel,
         bits_of_the_command,
         few_rows,
+        best_of_few_rows,
         no_copy_and_no_process,
         other_blas_is_left_alone,
         threads_and_forks,
