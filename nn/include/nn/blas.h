@@ -68,7 +68,8 @@ bool nn_multiply_depends_on_strides(size_t m, size_t n);
 /* Like nn_product_fingerprint, for the further calls that nn_multiply uses. */
 int nn_multiply_fingerprint(uint64_t *out);
 
-/* c = the sum of weights[i] times terms[i], added in order in double and rounded once. */
+/* c = the sum of weights[i] times terms[i], added in order in double and rounded once.  There is at
+ * least one term. */
 struct nn_weighted_sum {
     size_t elements, count;
     bool f64;

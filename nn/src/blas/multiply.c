@@ -20,6 +20,7 @@ enum {
     SYRK_ORDER_MIN = 64,
     SMALL_SIDE_MAX = 32,         /* with AVX-512, gemm has faster kernels for matrices this small */
     THIN_SIDE_MAX = 256,         /* rows or columns of C up to which a thin kernel beats gemm */
+    TRIANGLE_ORDER_MAX = 512,    /* likewise for X'X and syrk */
     TRANSPOSED_COLUMNS_MAX = 128 /* likewise for a transposed B, which the thin kernel copies */
 };
 
@@ -152,8 +153,9 @@ static thin_fn *thin_kernel(bool f64)
     return NULL;
 }
 
-static bool is_thin(const struct nn_gemm *gemm)
+static bool is_thin(const struct nn_gemm *gemm, bool is_symmetric)
 {
+    const size_t order_max = is_symmetric ? TRIANGLE_ORDER_MAX : THIN_SIDE_MAX;
     const size_t side = smaller(gemm->m, gemm->n);
 
     if (side <= THIN_VECTORS_MAX)
@@ -162,7 +164,7 @@ static bool is_thin(const struct nn_gemm *gemm)
         gemm->n <= SMALL_SIDE_MAX && gemm->k <= SMALL_SIDE_MAX)
         return false;
     if (gemm->transpose_a)
-        return !gemm->transpose_b && gemm->m <= THIN_SIDE_MAX && gemm->n <= THIN_SIDE_MAX;
+        return !gemm->transpose_b && gemm->m <= order_max && gemm->n <= order_max;
     if (gemm->transpose_b)
         return gemm->m >= THIN_SIDE_MAX && gemm->n <= TRANSPOSED_COLUMNS_MAX;
     return side <= THIN_SIDE_MAX;
@@ -170,7 +172,8 @@ static bool is_thin(const struct nn_gemm *gemm)
 
 void nn_multiply(const struct nn_products *products)
 {
-    thin_fn *const thin = is_thin(&products->first) ? thin_kernel(products->first.f64) : NULL;
+    const struct nn_gemm *gemm = &products->first;
+    thin_fn *const thin = is_thin(gemm, products->is_symmetric) ? thin_kernel(gemm->f64) : NULL;
 
     if (!thin) {
         multiply_by_blas(products);

@@ -4,6 +4,7 @@
  * of A times a row of B to each.  It needs several columns to fill its vectors.  With fewer, *dots*
  * run their vectors along the rows of A, and add the lanes at the end.  If A is the small operand
  * and B's columns are contiguous, or the reverse, they compute the transposed product B'A'.
+ * A single row of C is too little work for a tile, so it takes whole rows of B instead.
  */
 #include "thin.h"
 
@@ -19,11 +20,13 @@ enum {
     PANEL_ELEMENTS = 256 * COLUMNS, /* of B, which tiles or dots use again and again */
     TERMS_MAX = 512,                /* in one chain of additions */
     STREAMED_TERMS = 8,             /* rows of a large B that are read side by side */
+    ROW_COLUMNS_MIN = 1024,         /* the CPU's own prefetching follows such rows */
     BAND_ROWS = 512,                /* of A, which stay in the cache for all columns */
     COPY_ROWS_MIN = 24,             /* with so many, an aligned copy of the panel pays */
     DOT_VECTORS_MAX = VEC / 2,
     DOT_TERMS_PER_VECTOR = 8, /* shorter dots spend their time adding the lanes */
-    TRANSPOSED_COLUMNS = 512
+    DOT_AHEAD_LEN_MIN = 4096,
+    TRANSPOSED_ELEMENTS = 512 * THIN_VECTORS_MAX
 };
 
 /* Element (i, j) is at [i * row + j * column]. */
@@ -254,9 +257,54 @@ INLINE void multiply_panel(const struct product *product, const struct part *par
     }
 }
 
+/* Adds these rows of B, each times its element of A, to the only row of C. */
+INLINE void add_rows(struct product product, size_t first, size_t terms)
+{
+    const size_t whole = product.n - product.n % VEC, b_row = product.of_b.row;
+    const lane_mask mask = first_lanes(product.n % VEC);
+    const bool adds = product.adds || first > 0;
+    const real *b = product.b + first * b_row;
+    vec factors[STREAMED_TERMS];
+
+    UNROLL
+    for (size_t t = 0; t < terms; t++)
+        factors[t] = vec_all(product.a[(first + t) * product.of_a.column]);
+    for (size_t j = 0; j < whole; j += VEC) {
+        vec sum = vec_all(0);
+
+        UNROLL
+        for (size_t t = 0; t < terms; t++)
+            sum = vec_fma(factors[t], vec_load(b + t * b_row + j), sum);
+        vec_store(product.c + j, adds ? sum + vec_load(product.c + j) : sum);
+    }
+    if (whole == product.n)
+        return;
+    real *last = product.c + whole;
+    vec sum = vec_all(0);
+
+    UNROLL
+    for (size_t t = 0; t < terms; t++)
+        sum = vec_fma(factors[t], vec_load_some(b + t * b_row + whole, mask), sum);
+    vec_store_some(last, mask, adds ? sum + vec_load_some(last, mask) : sum);
+}
+
+static void multiply_row(const struct product *product)
+{
+    size_t first = 0;
+
+    for (; first + STREAMED_TERMS <= product->k; first += STREAMED_TERMS)
+        add_rows(*product, first, STREAMED_TERMS);
+    for (; first < product->k; first++)
+        add_rows(*product, first, 1);
+}
+
 /* The rows of C must be contiguous. */
 static void multiply_tiles(const struct product *product, real *panel)
 {
+    if (product->m == 1 && product->n >= ROW_COLUMNS_MIN && product->of_b.column == 1) {
+        multiply_row(product);
+        return;
+    }
     const bool streams_b = product->m <= THIN_VECTORS_MAX;
     const size_t usual_terms = product->n <= COLUMNS / 2 ? TERMS_MAX : PANEL_ELEMENTS / COLUMNS;
     const size_t terms = streams_b ? STREAMED_TERMS : usual_terms;
@@ -277,21 +325,22 @@ static void multiply_tiles(const struct product *product, real *panel)
 /* For a C of at most THIN_VECTORS_MAX rows whose columns are contiguous instead. */
 static void multiply_tiles_transposed(const struct product *product, real *panel)
 {
-    _Alignas(LINE_LEN) real sums[THIN_VECTORS_MAX * TRANSPOSED_COLUMNS];
+    _Alignas(LINE_LEN) real sums[TRANSPOSED_ELEMENTS];
+    const size_t columns = TRANSPOSED_ELEMENTS / product->m / COLUMNS * COLUMNS;
     struct product piece = *product;
 
     piece.c = sums;
-    piece.of_c = (struct strides){TRANSPOSED_COLUMNS, 1};
+    piece.of_c = (struct strides){columns, 1};
     piece.adds = piece.is_symmetric = false;
-    for (size_t left = 0; left < product->n; left += TRANSPOSED_COLUMNS) {
-        piece.n = size_min(TRANSPOSED_COLUMNS, product->n - left);
+    for (size_t left = 0; left < product->n; left += columns) {
+        piece.n = size_min(columns, product->n - left);
         piece.b = product->b + left * product->of_b.column;
         multiply_tiles(&piece, panel);
         for (size_t j = 0; j < piece.n; j++) {
             for (size_t i = 0; i < piece.m; i++) {
                 real *to = product->c + i * product->of_c.row + (left + j) * product->of_c.column;
 
-                *to = sums[i * TRANSPOSED_COLUMNS + j] + (product->adds ? *to : 0);
+                *to = sums[i * columns + j] + (product->adds ? *to : 0);
             }
         }
     }
@@ -303,6 +352,7 @@ static void multiply_tiles_transposed(const struct product *product, real *panel
 INLINE void add_products(const struct product *product, size_t at, lane_mask mask,
                          vec sums[ROWS_MAX][WIDE], struct shape shape)
 {
+    const size_t group_len = shape.rows * product->of_a.row * sizeof(real);
     vec columns[WIDE];
 
     UNROLL
@@ -314,7 +364,7 @@ INLINE void add_products(const struct product *product, size_t at, lane_mask mas
         const vec terms = vec_load_some(row, mask);
 
         if (shape.rows > 1)
-            prefetch((uintptr_t)row + shape.rows * product->of_a.row * sizeof(real));
+            prefetch((uintptr_t)row + size_max(group_len, DOT_AHEAD_LEN_MIN));
         UNROLL
         for (size_t j = 0; j < shape.wide; j++)
             sums[i][j] = vec_fma(terms, columns[j], sums[i][j]);

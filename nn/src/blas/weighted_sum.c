@@ -4,6 +4,7 @@
 #include "../base/thread.h"
 #include "nn/blas.h"
 
+#include <assert.h>
 #include <stdint.h>
 
 #define INLINE static inline __attribute__((always_inline))
@@ -16,6 +17,7 @@ INLINE void sum_chunk(const struct nn_weighted_sum *sum, bool f64, size_t first,
     const size_t item = f64 ? sizeof(double) : sizeof(float);
     double totals[CHUNK];
 
+    assert(sum->count > 0); /* otherwise gcc keeps the totals in memory */
     for (size_t i = 0; i < count; i++)
         totals[i] = -0.0; /* adding it changes nothing, not even the sign of a zero */
     for (size_t t = 0; t < sum->count; t++) {
