@@ -18,11 +18,13 @@
 #include <pthread.h>
 #include <sched.h>
 #include <stdlib.h>
+#include <sys/mman.h>
 
 enum {
     THREAD_COST_MIN = 1 << 23, /* less work does not pay for waking a thread */
     ROUND_NS = 1000000000,     /* then other calls and processes get their share of the threads */
     SPARE_STRIPS = 2,
+    HUGE_PAGE_LEN = 2 << 20,
     HOLDER = 1
 };
 
@@ -197,7 +199,35 @@ static void plan(struct operation *operation)
         block->batch = 1;
     }
     block->exact = block->batch == 1;
-    operation->tiling = plan_exact(block);
+    operation->tiling = plan_in_process(block);
+}
+
+static void set_locked(void *mutex, bool is_locked)
+{
+    (is_locked ? pthread_mutex_lock : pthread_mutex_unlock)(mutex);
+}
+
+/* Without the cache, each tile reads its panels from the files again. */
+static void run_with_cache(struct run *run)
+{
+    const size_t len = budget.read_cache_len / HUGE_PAGE_LEN * HUGE_PAGE_LEN;
+    void *memory = has_io(run->operation) ? aligned_alloc(HUGE_PAGE_LEN, len) : NULL;
+    struct read_cache *cache = memory ? calloc(1, sizeof *cache) : NULL;
+
+    if (cache) {
+        cache->memory = memory;
+        cache->len = len;
+        cache->set_locked = set_locked;
+        cache->mutex = &run->mutex;
+        madvise(memory, len, MADV_HUGEPAGE);
+    }
+    for (uint32_t i = 0; i < run->threads; i++)
+        run->contexts[i].cache = cache;
+    run_tasks(run, LOCAL_LARGE, run->operation->blocks);
+    for (uint32_t i = 0; i < run->threads; i++)
+        run->contexts[i].cache = NULL;
+    free(cache);
+    free(memory);
 }
 
 static void run_tiles(struct run *run)
@@ -216,7 +246,7 @@ static void run_tiles(struct run *run)
                                              tile_thread_len(&tile) + operation->needed);
     }
     run_tasks(run, LOCAL_SEED, bound_seeds_parts(operation->seeds));
-    run_tasks(run, LOCAL_LARGE, operation->blocks);
+    run_with_cache(run);
     if (operation_partials_len(operation) > 0 || operation->matches.finish)
         run_tasks(run, LOCAL_FINISH, partial_sums_parts(operation));
 }

@@ -4,8 +4,8 @@
 
 /*
  * Computes one of the dispatcher's operations in this process, with the tasks that the
- * coordinator's threads would run.  It has the tiles of the `matmul` command, which follow from the
- * shape alone.  So a result has the bits that the command gives on any number of nodes.
+ * coordinator's threads would run.  Its tiles follow from the shape alone (see plan_in_process), so
+ * a result has the same bits on any number of threads.
  */
 
 #include <compute/export.h>
