@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 from numpy.typing import NDArray
 
+from ._matrices._memory import Handle
 from .cluster import Cached, Cluster
 from .errors import Error
 
@@ -32,13 +33,14 @@ def _copy(cluster: Cluster, rows: NDArray[Any]) -> Cached | NDArray[Any]:
         copy = cluster.cache(rows)
     except (Error, MemoryError, OSError):  # If the cause also prevents a search, the search reports it.
         return rows
+    cluster._cached.pop(copy._handle, None)  # It is replaced after a restart, so the user needs no warning.
     _copies.add(copy)
     return copy
 
 
 class _Entry(NamedTuple):
     pid: int
-    cluster: Cluster
+    connection: Handle  # A cluster has a new one after its service has restarted.
     rows: NDArray[Any]
     operand: Cached | NDArray[Any]
 
@@ -51,8 +53,8 @@ class RowsCache:
 
     def operand(self, cluster: Cluster, rows: NDArray[Any]) -> Cached | NDArray[Any]:
         """Returns the cluster's copy of the rows, or the rows themselves if the cluster cannot keep them."""
-        entry = self._entry
-        if entry is None or entry.pid != os.getpid() or entry.cluster is not cluster or entry.rows is not rows:
+        entry, connection = self._entry, cluster._connected()
+        if entry is None or entry.pid != os.getpid() or entry.connection is not connection or entry.rows is not rows:
             entry = self._entry = None  # The old copy makes space for the new one.
-            entry = self._entry = _Entry(os.getpid(), cluster, rows, _copy(cluster, rows))
+            entry = self._entry = _Entry(os.getpid(), connection, rows, _copy(cluster, rows))
         return entry.operand

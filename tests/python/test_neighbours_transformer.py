@@ -1,10 +1,13 @@
 # SPDX-License-Identifier: MIT
 """gradwire.sklearn.KNeighborsTransformer against scikit-learn's checks, and against its class of that name."""
 
+import contextlib
 import copy
 import itertools
 import multiprocessing
 import pickle
+import subprocess
+import tempfile
 import unittest
 import warnings
 import weakref
@@ -14,7 +17,7 @@ import gradwire
 import numpy as np
 import pandas as pd
 import torch
-from gradwire import _default_cluster
+from gradwire import _default_cluster, _native
 from gradwire.sklearn import KNeighborsTransformer
 from numpy.testing import assert_allclose, assert_array_equal
 from sklearn import neighbors
@@ -94,6 +97,17 @@ def spy(name):
     return mock.patch.object(gradwire.Cluster, name, autospec=True, side_effect=getattr(gradwire.Cluster, name))
 
 
+@contextlib.contextmanager
+def shared_service(socket):
+    command = [_native.program("coordinator"), "serve", "--socket", socket, "--standalone", "0"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+        try:
+            assert any("ready" in line for line in process.stdout)
+            yield
+        finally:
+            process.kill()
+
+
 class CacheTest(unittest.TestCase):
     expected = neighbors.NearestNeighbors().fit(X).kneighbors(X + 0.1, return_distance=False)
 
@@ -160,6 +174,18 @@ class CacheTest(unittest.TestCase):
             self.assertIsNotNone(cluster.last_report)
         model.fit(X)  # Its cluster is closed.
         self.check(model.set_params(cluster=None))
+
+    def test_the_rows_are_cached_again_after_a_shared_service_has_restarted(self):
+        socket = self.enterContext(tempfile.TemporaryDirectory(dir="/tmp")) + "/s"
+        with shared_service(socket):
+            cluster = self.enterContext(gradwire.Cluster(socket))
+            before = KNeighborsTransformer(cluster=cluster).fit(X)
+        meanwhile = KNeighborsTransformer(cluster=cluster).fit(X)
+        self.assertRaisesRegex(gradwire.PeerError, "cannot connect", self.check, before)
+        with shared_service(socket), warnings.catch_warnings(action="error"), spy("cache") as cache:
+            for model in (before, meanwhile, before, meanwhile):
+                self.check(model)
+        self.assertEqual(cache.call_count, 2)
 
 
 if __name__ == "__main__":
