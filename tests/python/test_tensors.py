@@ -78,6 +78,20 @@ class Tensors(unittest.TestCase):
                 with torch.no_grad():
                     call()
 
+    def test_an_integer_tensor_that_a_mean_would_change_is_refused(self):
+        def averages(seed):
+            model = {"seed": torch.tensor([1, seed]), "none": torch.empty(0, dtype=torch.int64)}
+            yield lambda: gradwire.average([model, model])
+            yield lambda: self.cluster.average_async([model, model]).result()
+            with gradwire.Group() as group:
+                yield lambda: group.average(model)
+
+        for seed in (2**53 + 1, -(2**60) - 1, 2**63 - 1):
+            for average in averages(seed):
+                self.assertRaisesRegex(gradwire.InputError, rf"entry \['seed'\].* integer {seed},", average)
+        for average in averages(2**53 - 1):
+            self.assertEqual(average()["seed"].tolist(), [1, 2**53 - 1])
+
     def test_a_refusal_names_the_row(self):
         for rows, text in (
             (pd.Series([None, *X]), "row 0 is None"),

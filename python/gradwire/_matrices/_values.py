@@ -18,6 +18,7 @@ from . import _objects
 from ._memory import Handle
 
 FLOAT32, FLOAT64 = np.dtype(np.float32), np.dtype(np.float64)
+_EXACT_INTEGER_MAX = 1 << 53  # in float64
 _FILE_BYTES = 1 << 20  # copying a smaller memmap costs less than finding its file
 
 
@@ -266,10 +267,22 @@ def value_of(given: ArrayLike) -> Value:
     return view_of(real_array(given), () if type(given) is np.ndarray else _axes_of(given))
 
 
+def _refuse_large_integers(array: NDArray[Any]) -> None:
+    """An integer tensor keeps its type, so rounding would change a seed or a hash unseen, or wrap it around."""
+    if array.dtype.kind not in "iu" or array.dtype.itemsize < FLOAT64.itemsize or not array.size:
+        return
+    largest = max(int(array.min()), int(array.max()), key=abs)
+    if abs(largest) > _EXACT_INTEGER_MAX:
+        raise InputError(f"a mean in float64 would change the integer {largest}, which is beyond 2^53; leave it out")
+
+
 def entry_value(name: str, entry: Any) -> Value:
     """Is value_of for an entry of a model, which its error names."""
     try:
-        return value_of(entry)
+        value = value_of(entry)
+        if name and _tensors.is_tensor(entry) and not entry.is_floating_point():
+            _refuse_large_integers(value.array())
+        return value
     except InputError as error:
         raise InputError(f"the entry {name}: {error}" if name else str(error)) from None
 
