@@ -127,7 +127,10 @@ class Group:
         return self._run("send", _input(array), None, wait, peer=destination, tag=tag)
 
     def receive(self, out: NDArray[Any], source: int | None = None, tag: int = 0, *, wait: bool = True) -> Request:
-        """Without `source`, takes a message from any rank; the request's `source` says which."""
+        """Without `source`, takes a message from any rank; the request's `source` says which.
+
+        A message carries only its bytes, so `out` must have the dtype and the size that were sent.
+        """
         return self._run("receive", None, _output(out), wait, peer=ANY_SOURCE if source is None else source, tag=tag)
 
     def close(self) -> None:
