@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Train neural networks, multiply and search matrices, and run collectives across ordinary machines."""
 import importlib as _importlib
+import os as _os
 import typing as _typing
 
 from . import _native, layers, rdt
@@ -43,6 +44,24 @@ _MODULE_OF = {
     "nearest": "_matrix_functions",
 }
 
+_importers: list[int] = []  # the process of each import in progress
+
+
+def _import(module: str) -> object:
+    """A child inherits the locks of its parent's unfinished imports, and would wait for them for ever."""
+    if module in globals():  # Python puts it there when its import has finished.
+        return globals()[module]
+    process = _os.getpid()
+    if set(_importers) - {process}:
+        raise Error("this process was forked while a different thread was loading a part of gradwire; import what you "
+                    "need before you start threads, as in `from gradwire import matmul`")
+    _importers.append(process)
+    try:
+        return _importlib.import_module(f".{module}", __name__)
+    finally:
+        _importers.remove(process)
+
+
 if _typing.TYPE_CHECKING:  # With a visible __getattr__, a type checker would accept any misspelt name.
     from ._matrix_functions import average, matmul, nearest
     from .cluster import Cached, Cluster, Neighbours
@@ -59,7 +78,7 @@ else:
     def __getattr__(name: str) -> object:
         """The version comes from libgradwire, which importing the package must not load."""
         if name in _MODULE_OF.values():
-            return _importlib.import_module(f".{name}", __name__)
+            return _import(name)
         if name in _MODULE_OF:
             globals()[name] = getattr(__getattr__(_MODULE_OF[name]), name)
             return globals()[name]

@@ -182,6 +182,27 @@ def small_stack():
         same(thread.submit(gradwire.matmul, rows.astype("i1"), rows.astype("i1")).result(), rows @ rows)
 
 
+def fork_during_the_first_use():
+    is_importing, may_finish = threading.Event(), threading.Event()
+
+    def hold_the_import(event, arguments):
+        if event == "import" and arguments[0] == "gradwire._matrices._in_process":
+            is_importing.set()
+            may_finish.wait(e2e.PATIENCE)
+
+    sys.addaudithook(hold_the_import)
+    with ThreadPoolExecutor(1) as threads:
+        first = threads.submit(check_product, 1)
+        assert is_importing.wait(e2e.PATIENCE)
+        with multiprocessing.get_context("fork").Pool(1) as pool:
+            may_finish.set()
+            with expect.assertRaisesRegex(gradwire.Error, "forked while a different thread"):
+                pool.apply_async(check_product, [2]).get(e2e.PATIENCE)
+        first.result()
+    with multiprocessing.get_context("fork").Pool(1) as pool:
+        pool.apply_async(check_product, [2]).get(e2e.PATIENCE)
+
+
 def ctrl_c():
     """The thread that sends it runs only because the call has released the GIL."""
 
@@ -288,6 +309,7 @@ if __name__ == "__main__":
         other_blas_is_left_alone,
         threads_and_forks,
         small_stack,
+        fork_during_the_first_use,
         ctrl_c,
         whole_models,
         numpy_functions_and_restarts,
