@@ -34,11 +34,17 @@ typedef __mmask8 lane_mask;
 typedef __mmask16 lane_mask;
 #endif
 
-#define vec_all(value)               TYPED(_mm512_set1)(value)
-#define vec_load(from)               TYPED(_mm512_loadu)(from)
-#define vec_store(to, value)         TYPED(_mm512_storeu)(to, value)
-#define vec_load_some(from, mask)    TYPED(_mm512_maskz_loadu)(mask, from)
-#define vec_store_some(to, mask, in) TYPED(_mm512_mask_storeu)(to, mask, in)
+#define INTRINSIC(name) TYPED(_mm512_##name)
+
+INLINE vec vec_load_some(const real *from, lane_mask mask)
+{
+    return INTRINSIC(maskz_loadu)(mask, from);
+}
+
+INLINE void vec_store_some(real *to, lane_mask mask, vec value)
+{
+    INTRINSIC(mask_storeu)(to, mask, value);
+}
 
 INLINE lane_mask first_lanes(size_t count)
 {
@@ -49,11 +55,17 @@ enum { VEC = 32 / sizeof(real), REGISTERS = 16 };
 typedef real vec __attribute__((vector_size(32)));
 typedef __m256i lane_mask;
 
-#define vec_all(value)               TYPED(_mm256_set1)(value)
-#define vec_load(from)               TYPED(_mm256_loadu)(from)
-#define vec_store(to, value)         TYPED(_mm256_storeu)(to, value)
-#define vec_load_some(from, mask)    TYPED(_mm256_maskload)(from, mask)
-#define vec_store_some(to, mask, in) TYPED(_mm256_maskstore)(to, mask, in)
+#define INTRINSIC(name) TYPED(_mm256_##name)
+
+INLINE vec vec_load_some(const real *from, lane_mask mask)
+{
+    return INTRINSIC(maskload)(from, mask);
+}
+
+INLINE void vec_store_some(real *to, lane_mask mask, vec value)
+{
+    INTRINSIC(maskstore)(to, mask, value);
+}
 
 INLINE lane_mask first_lanes(size_t count)
 {
@@ -63,6 +75,21 @@ INLINE lane_mask first_lanes(size_t count)
                               _mm256_setr_epi32(0, 1, 2, 3, 4, 5, 6, 7));
 }
 #endif
+
+INLINE vec vec_all(real value)
+{
+    return INTRINSIC(set1)(value);
+}
+
+INLINE vec vec_load(const real *from)
+{
+    return INTRINSIC(loadu)(from);
+}
+
+INLINE void vec_store(real *to, vec value)
+{
+    INTRINSIC(storeu)(to, value);
+}
 
 /* sum + a b, rounded once.  With the intrinsic, gcc would move sums from register to register. */
 INLINE vec vec_fma(vec a, vec b, vec sum)
@@ -78,13 +105,14 @@ INLINE vec vec_fma(vec a, vec b, vec sum)
 /* Adds the upper half of the lanes to the lower half, until one lane is left. */
 INLINE real vec_sum(vec value)
 {
-    typedef real half __attribute__((vector_size(32)));
+    enum { HALF_LEN = 32, HALVES = sizeof(vec) / HALF_LEN };
+    typedef real half __attribute__((vector_size(HALF_LEN)));
     typedef real quarter __attribute__((vector_size(16)));
     const union {
         vec whole;
-        half parts[sizeof(vec) / sizeof(half)];
+        half parts[HALVES];
     } wide = {value};
-    const size_t last = sizeof(vec) / sizeof(half) - 1;
+    const size_t last = HALVES - 1;
     const union {
         half whole;
         quarter parts[2];
