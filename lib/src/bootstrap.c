@@ -334,6 +334,11 @@ void bootstrap_on_closed(struct bootstrap *bootstrap, struct peer *peer, enum rd
         bootstrap_on_refusal(bootstrap, peer, &failure);
     } else if (reason == RDT_CLOSED_TIMEOUT) {
         peers_dial_now(&links->peers, peer); /* it may not have started yet */
+    } else if (bootstrap->has_rendezvous && peer->rank == 0 &&
+               bootstrap->rendezvous_retries < BOOTSTRAP_RETRIES_MAX) {
+        /* An earlier group may just be giving up that port. */
+        bootstrap->rendezvous_retries++;
+        peers_dial_now(&links->peers, peer);
     } else if (is_certain(bootstrap, &bootstrap->addresses[peer->rank])) {
         links_blame(links, peer->rank, GRADWIRE_EPEER,
                     "ended the connection before joining the group");

@@ -12,8 +12,11 @@
 
 enum { BOOTSTRAP_VERSION = 6 }; /* of everything that ranks send each other */
 
+enum { BOOTSTRAP_RETRIES_MAX = 100 }; /* each takes a handshake */
+
 struct bootstrap {
     struct links *links;
+    uint32_t rendezvous_retries; /* after rank 0 has ended a connection without answering */
     struct sockets *sockets; /* NULL on a rank with one I/O thread */
     bool has_rendezvous;
     bool are_all_listening;                /* otherwise the ranks may start at any time */

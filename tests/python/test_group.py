@@ -175,6 +175,17 @@ class GroupTest(unittest.TestCase):
     def test_average_of_numbers_does_not_overflow_with_large_weights(self):
         self.assertEqual(self.on_all(lambda group: group.average(2.0**1023, 1000)), [2.0**1023] * 3)
 
+    def test_a_rendezvous_serves_one_group_after_another(self):
+        with socket.socket(type=socket.SOCK_DGRAM) as probe:
+            probe.bind(("127.0.0.1", 0))
+            rendezvous = probe.getsockname()
+
+        def rank(first):
+            for _ in range(10):
+                with gradwire.Group(first.rank, 3, rendezvous, timeout=60) as group:
+                    self.assertEqual(group.average(group.rank), 1)
+        self.on_all(rank)
+
     def test_mismatch(self):
         self.on_all(lambda group: self.assertRaises(gradwire.MismatchError, group.all_reduce, np.zeros(1 + group.rank)))
 
