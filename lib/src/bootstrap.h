@@ -17,7 +17,7 @@ enum { BOOTSTRAP_RETRIES_MAX = 100 }; /* each takes a handshake */
 struct bootstrap {
     struct links *links;
     uint32_t rendezvous_retries; /* after rank 0 has ended a connection without answering */
-    struct sockets *sockets; /* NULL on a rank with one I/O thread */
+    struct sockets *sockets;     /* NULL on a rank with one I/O thread */
     bool has_rendezvous;
     bool are_all_listening;                /* otherwise the ranks may start at any time */
     bool has_reported[GRADWIRE_RANKS_MAX]; /* rank 0 has been sent the addresses of that rank */
