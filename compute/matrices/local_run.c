@@ -199,7 +199,10 @@ static void plan(struct operation *operation)
         block->batch = 1;
     }
     block->exact = block->batch == 1;
-    operation->tiling = plan_in_process(block);
+    /* In memory, square panels are faster for several vectors, and for a few long rows. */
+    const bool is_long_vector = min(block->m, block->n) == 1 && block->m * block->n > CUT_EDGE;
+    const bool may_flatten = has_io(operation) || is_long_vector;
+    operation->tiling = may_flatten ? plan_in_process(block) : plan_exact(block);
 }
 
 static void set_locked(void *mutex, bool is_locked)

@@ -20,7 +20,7 @@ enum {
     SYRK_ORDER_MIN = 64,
     SMALL_SIDE_MAX = 32,         /* with AVX-512, gemm has faster kernels for matrices this small */
     THIN_SIDE_MAX = 256,         /* rows or columns of C up to which a thin kernel beats gemm */
-    TRIANGLE_ORDER_MAX = 512,    /* likewise for X'X and syrk */
+    TRIANGLE_ORDER_MAX = 512,    /* likewise for X'X and syrk, with AVX-512 */
     TRANSPOSED_COLUMNS_MAX = 128 /* likewise for a transposed B, which the thin kernel copies */
 };
 
@@ -155,7 +155,8 @@ static thin_fn *thin_kernel(bool f64)
 
 static bool is_thin(const struct nn_gemm *gemm, bool is_symmetric)
 {
-    const size_t order_max = is_symmetric ? TRIANGLE_ORDER_MAX : THIN_SIDE_MAX;
+    const bool beats_syrk = is_symmetric && gemm_kernel_class() == CPU_AVX512;
+    const size_t order_max = beats_syrk ? TRIANGLE_ORDER_MAX : THIN_SIDE_MAX;
     const size_t side = smaller(gemm->m, gemm->n);
 
     if (side <= THIN_VECTORS_MAX)

@@ -336,8 +336,8 @@ static void multiply_tiles_transposed(const struct product *product, real *panel
         piece.n = size_min(columns, product->n - left);
         piece.b = product->b + left * product->of_b.column;
         multiply_tiles(&piece, panel);
-        for (size_t j = 0; j < piece.n; j++) {
-            for (size_t i = 0; i < piece.m; i++) {
+        for (size_t i = 0; i < piece.m; i++) {
+            for (size_t j = 0; j < piece.n; j++) {
                 real *to = product->c + i * product->of_c.row + (left + j) * product->of_c.column;
 
                 *to = sums[i * columns + j] + (product->adds ? *to : 0);
