@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Trains a network with three hidden layers of 200 units in plain NumPy, on one machine or several.
 
-Each rank takes steps on its own samples, and after each round the ranks average their weights.
+Each rank takes steps on its own samples, and after each round the ranks average how their weights have changed.
 See docs/guide/numpy.md.
 """
 
@@ -19,7 +19,7 @@ import gradwire
 
 Array: TypeAlias = NDArray[Any]
 HIDDEN = (200, 200, 200)
-MOMENTUM, WARMUP_STEPS = 0.9, 20
+WEIGHT_DECAY, WARMUP_STEPS = 7e-4, 20
 
 
 def read_idx(path: Path) -> Array:
@@ -44,50 +44,59 @@ def forward(layers: list[Array], x: Array) -> list[Array]:
     return values
 
 
-def step(layers: list[Array], velocities: list[Array], x: Array, y: Array, rate: float) -> None:
-    """Takes one step of SGD with momentum on the cross-entropy."""
+def step(layers: list[Array], x: Array, y: Array, rate: float) -> None:
+    """Takes one step of plain SGD on the cross-entropy."""
     *inputs, logits = forward(layers, x)
     delta = np.exp(logits - logits.max(axis=1, keepdims=True))
     delta /= delta.sum(axis=1, keepdims=True)
     delta[np.arange(len(x)), y] -= 1
     delta *= rate / len(x)
     for i in reversed(range(len(layers))):
-        velocities[i] *= MOMENTUM
-        velocities[i][:-1] += inputs[i].T @ delta
-        velocities[i][-1] += delta.sum(axis=0)
+        gradient, bias_gradient = inputs[i].T @ delta, delta.sum(axis=0)
         if i > 0:
             delta = (delta @ layers[i][:-1].T) * (inputs[i] > 0)
-        layers[i] -= velocities[i]
+        layers[i][:-1] -= gradient
+        layers[i][-1] -= bias_gradient
+
+
+def layers_of(weights: Array, shapes: list[tuple[int, int]]) -> list[Array]:
+    """Returns views of one vector, which a single all-reduce can send."""
+    ends = np.cumsum([rows * columns for rows, columns in shapes])
+    return [part.reshape(shape) for part, shape in zip(np.split(weights, ends[:-1]), shapes, strict=True)]
 
 
 def train(group: gradwire.Group, x: Array, y: Array, args: argparse.Namespace) -> list[Array]:
     rng = np.random.default_rng(args.seed)  # All ranks draw the same weights and the same order.
-    sizes = itertools.pairwise((x.shape[1], *HIDDEN, int(y.max()) + 1))
-    layers = [rng.normal(0, (2 / rows) ** 0.5, (rows + 1, columns)).astype(np.float32) for rows, columns in sizes]
-    velocities = [np.zeros_like(layer) for layer in layers]
+    shapes = [(rows + 1, columns) for rows, columns in itertools.pairwise((x.shape[1], *HIDDEN, int(y.max()) + 1))]
+    draws = [rng.normal(0, (2 / (rows - 1)) ** 0.5, rows * columns) for rows, columns in shapes]
+    weights = np.concatenate(draws, dtype=np.float32)
+    layers = layers_of(weights, shapes)
     order = np.concatenate([rng.permutation(len(x)) for _ in range(args.epochs)])
     steps = len(order) // (group.world_size * args.batch)
     batches = order[: steps * group.world_size * args.batch].reshape(steps, group.world_size, -1)[:, group.rank]
 
-    # A mean of N ranks moves only as far as one of them. Momentum between rounds makes up for that, and is 0 for one.
-    round_momentum, previous = 1 - 1 / group.world_size, [layer.copy() for layer in layers]
+    # A mean of N ranks moves only as far as one of them, but has less noise. More momentum makes use of that.
+    momentum = 1 - 0.2 / group.world_size**0.5
+    start, previous = weights.copy(), weights.copy()
     for number, batch in enumerate(batches, 1):
         rate = args.rate * min(1, number / WARMUP_STEPS) * (1 - (number - 1) / steps)
-        step(layers, velocities, x[batch], y[batch], rate)
+        step(layers, x[batch], y[batch], rate)
         if (steps - number) % args.round == 0:
-            mean = group.average(layers)
-            layers = [new + round_momentum * (new - old) for new, old in zip(mean, previous, strict=True)]
-            previous = mean
-    return previous
+            change = weights - start  # It is small, so 8 bits are precise enough. The weights would need more.
+            group.all_reduce(change, "avg", codec="int8", compress_totals=True)
+            mean = (start + change) * (1 - WEIGHT_DECAY * rate * args.round)
+            start, previous = mean + momentum * (mean - previous), mean
+            weights[:] = start
+    return layers_of(previous, shapes)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--data", type=Path, default="/usr/share/datasets/fashion-mnist", help="has four IDX files")
     parser.add_argument("--epochs", type=int, default=10)
-    parser.add_argument("--batch", type=int, default=64, help="samples in a step of one rank")
-    parser.add_argument("--rate", type=float, default=0.03)
-    parser.add_argument("--round", type=int, default=60, help="steps between two averages")
+    parser.add_argument("--batch", type=int, default=128, help="samples in a step of one rank")
+    parser.add_argument("--rate", type=float, default=0.125)
+    parser.add_argument("--round", type=int, default=15, help="steps between two averages")
     parser.add_argument("--seed", type=int, default=1)
     args = parser.parse_args()
     x, y, test_x, test_y = load(args.data)

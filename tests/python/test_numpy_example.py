@@ -35,6 +35,7 @@ class ExampleTest(JoinCase):
         alone = accuracy(self.output(sys.executable, EXAMPLE), 1)
         together = accuracy(self.output(*manual.command("numpy", "tools/netem/net")), 4)
         self.assertGreater(alone, 0.89)
+        self.assertGreater(together, 0.89)
         self.assertGreater(together, alone - TOLERANCE)
 
     def test_machines_that_join_with_a_ticket_and_share_no_home(self):

@@ -4,7 +4,7 @@
 First it finds the group's mean test accuracy over the seeds, and the epochs in which one machine reaches that mean.
 Those runs are not throttled, since their results do not depend on speed. The rate falls to 0 within a run, so each
 number of epochs is a run of its own, and the two that enclose the accuracy are interpolated. One machine uses the
-batch and the rate that suit it, and the group those of the example.
+batch, the rate and the round that suit it, and the group those of the example.
 
 Then it times one run of each side. A rank runs at a share of one core, which includes its network thread. The time
 is that of the training, without loading the data and forming the group.
@@ -28,7 +28,7 @@ from environment import count
 from machines import Machines, RunFailed, emulate
 
 _TIMEOUT_S = 900
-_ALONE = ("--batch", 128, "--rate", 0.05)
+_ALONE = ("--batch", 128, "--rate", 0.1, "--round", 30)
 
 
 class Result(NamedTuple):

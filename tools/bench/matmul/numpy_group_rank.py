@@ -15,19 +15,19 @@ SHARE = int(sys.argv.pop(1)) / 100
 
 
 class ThrottledGroup(gradwire.Group):
-    """Before each average, it sleeps until the process has used only its share since the previous one."""
+    """Before each all-reduce, it sleeps until the process has used only its share since the previous one."""
 
     def __init__(self) -> None:
         super().__init__()
         self._paid_cpu_s = time.process_time()
         self._round_start = time.monotonic()
 
-    def average(self, model: Any, weight: float = 1) -> Any:
+    def all_reduce(self, *args: Any, **options: Any) -> Any:
         cpu_s = time.process_time()
         time.sleep(max(0, self._round_start + (cpu_s - self._paid_cpu_s) / SHARE - time.monotonic()))
-        mean = super().average(model, weight)
+        request = super().all_reduce(*args, **options)
         self._paid_cpu_s, self._round_start = cpu_s, time.monotonic()
-        return mean
+        return request
 
 
 if __name__ == "__main__":
