@@ -3,7 +3,7 @@
 """Trains a NumPy network with three hidden layers of 200 units through the matrix service.
 
 Two replicas train on halves of the data. Every matrix product is computed by the service's nodes, and so is the
-average of the replicas' weights after each round. See docs/guide/matrix-service.md.
+average of the replicas' weights after each round. See docs/guide/matmul.md.
 """
 import argparse
 import gzip

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Embeds each line of a text file, for `gradwire nearest`. See docs/guide/duplicates.md."""
+"""Embeds each line of a text file, for `gradwire nearest`. See docs/guide/nearest.md."""
 
 import argparse
 

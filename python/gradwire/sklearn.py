@@ -160,7 +160,7 @@ def _is_read_in_order(classes: NDArray[Any]) -> bool:
 
 
 class Classifier(ClassifierMixin, _Estimator):
-    """Predicts one class for each row, or several yes/no labels. docs/guide/sklearn.md lists the parameters."""
+    """Predicts one class for each row, or several yes/no labels. docs/guide/python.md lists the parameters."""
 
     def __init__(self, *, epochs: int | None = None, batch: int | None = None, lr: float | None = None,
                  class_weight: str | dict[Any, float] | None = None, settings: Json | None = None,
@@ -217,7 +217,7 @@ class Classifier(ClassifierMixin, _Estimator):
 
 
 class Regressor(RegressorMixin, _Estimator):
-    """Predicts one or more numbers for each row. docs/guide/sklearn.md lists the parameters."""
+    """Predicts one or more numbers for each row. docs/guide/python.md lists the parameters."""
 
     def __sklearn_tags__(self) -> Any:
         tags = super().__sklearn_tags__()

@@ -105,7 +105,7 @@ def data():
 def tables():
     with checkout() as place:
         write_table(place.path / "titanic.csv", "Fare,Survived", lambda i: f"{3 + i % 2 + i / 99:.2f},{i % 2}")
-        for words in manual.commands("tables"):
+        for words in manual.commands("data#train-on-a-table"):
             run(place, words)
         check(place.summary("runs/titanic")["beats_baseline"], "the model has learned nothing")
 
@@ -116,7 +116,7 @@ def images():
             (place.path / folder).mkdir(parents=True)
             for i in range(count):
                 Image.new("L", (8, 8), shade + i).save(place.path / folder / f"{i}.png")
-        for words in manual.commands("images"):
+        for words in manual.commands("data#train-on-images"):
             run(place, words)
         check((place.path / "out.csv").read_text().splitlines()[1].startswith("dogs,"), "the prediction is not dogs")
 
@@ -124,10 +124,10 @@ def images():
 def python():
     environment = os.environ | {"PYTHONPATH": str(ROOT / "python"), "GRADWIRE_BIN": str(BIN)}
     with checkout() as place:
-        for page, expected in (("python", "different"), ("python-messages", "hello")):
+        for page, expected in (("python", "different"), ("library#messages-in-python", "hello")):
             (program,) = manual.blocks(page, "python")
             output, _ = finish(place.start(sys.executable, "-B", "-c", program, env=environment))
-            check(expected in output, f"{page}.md printed {output}")
+            check(expected in output, f"{page} printed {output}")
 
 
 def clusters_and_troubleshooting():
@@ -171,7 +171,7 @@ def dashboard_and_monitoring():
 
 
 def inference():
-    init, train, serve, describe, *requests = manual.commands("inference")
+    init, train, serve, describe, *requests = manual.commands("training#serve-a-model")
     with checkout() as place:
         write_table(place.path / "homes.csv", "size,town,price",
                     lambda i: f"{40 + i * 37 % 61}.5,{('Oslo', 'Rio')[i % 2]},{100 + i * 37 % 61 * 3.5}")
@@ -191,10 +191,9 @@ def matmul():
 
 
 def matrix_service():
-    shared = (ROOT / "docs/guide/matrix-service.md").read_text().partition("## A shared service")[2]
-    serve = manual.fenced(shared, "sh")[0].split()
-    program = manual.blocks("matrix-service", "python")[0] + "assert np.allclose(gram, x.T @ x, rtol=1e-4)\n"
-    program += manual.fenced(shared, "python")[0]
+    serve = manual.command("matmul#a-shared-service")
+    program = manual.blocks("matmul#from-python", "python")[0] + "assert np.allclose(gram, x.T @ x, rtol=1e-4)\n"
+    program += manual.blocks("matmul#operations-of-a-cluster", "python")[0]
     with checkout() as place:
         service = start_service(place, serve)
         finish(place.start(sys.executable, "-B", "-c", f"{program}assert np.allclose(c[0], a[:, 0] @ b, rtol=1e-4)",

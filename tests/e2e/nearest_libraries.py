@@ -83,7 +83,7 @@ def sentences():
     paths = {"^python": sys.executable, "examples/": f"{ROOT}/examples/", "^gradwire": command}
     with Search() as place:
         (place.path / "sentences.txt").write_text("\n".join(lines) + "\n")
-        for words in manual.commands("duplicates", "", paths):
+        for words in manual.commands("nearest#remove-near-duplicates", "", paths):
             finish(place.start(*words))
         embeddings = np.stack(pd.read_parquet(place.path / "sentences.parquet")["embedding"])
         place.save(sentences=embeddings)
@@ -98,7 +98,7 @@ def sentences():
         later = {idx for group in groups for idx in group[1:]}
         variables = {}
         with contextlib.chdir(place.path):
-            exec(manual.blocks("duplicates", "python")[0], variables)
+            exec(manual.blocks("nearest#remove-near-duplicates", "python")[0], variables)
         assert list(variables["kept"]) == [line for idx, line in enumerate(lines) if idx not in later]
         assert all(set(variables["groups"]["group_id"][group]) == {lines[group[0]]} for group in groups)
         assert any(len({lines[idx] for idx in group}) > 1 for group in groups), "no group has different sentences"

@@ -172,7 +172,8 @@ def guide():
             for idx in range(count):
                 colour = (0, 0, 255) if folder.endswith("blue") else (255, 0, 0)
                 (place.path / folder / f"{idx}.png").write_bytes(png(np.full((32, 32 + idx, 3), colour, "u1")))
-        commands = [manual.from_source(words, BIN) for words in manual.commands("pretrained-resnets")]
+        commands = [manual.from_source(words, BIN)
+                    for words in manual.commands("data#start-from-a-pretrained-resnet")]
         *_, predictions = [finish(place.start(*words))[0] for words in commands]
         check(predictions.startswith("prediction,") and "red/0.png" in predictions, predictions)
 

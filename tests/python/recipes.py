@@ -114,7 +114,7 @@ class RecipeTest(unittest.TestCase):
 
 
 class ElasticRecipeTest(JoinCase):
-    """The recipe of docs/guide/run.md. Every step has all the data, so the order of the samples does not matter."""
+    """The recipe of docs/guide/elastic.md. Every step has all the data, so the order of the samples does not matter."""
 
     BEFORE = """
 import copy, json, torch
@@ -144,7 +144,7 @@ if run.is_main:
 
     @needs("accelerate")
     def test_an_accelerate_loop_on_two_machines_gives_the_weights_of_a_plain_loop(self):
-        self.write({"train.py": self.BEFORE + recipe("An Accelerate loop", "run") + self.AFTER})
+        self.write({"train.py": self.BEFORE + recipe("An Accelerate loop", "elastic") + self.AFTER})
         environment = {"PYTHONPATH": os.pathsep.join(map(os.path.abspath, sys.path)), "CUDA_VISIBLE_DEVICES": ""}
         host = self.start("host", "run", *LOOPBACK, "--nodes", 2, "train.py", environment=environment)
         joiner = self.start("a", "join", "--yes", host.ticket(), environment=environment)

@@ -175,7 +175,7 @@ class CommandTest(ProjectCase):
     def test_the_commands_of_the_guide_find_their_files(self):
         script = "import os, sys; print('found', os.path.exists(sys.argv[-1]))"
         self.write({"scripts/train.py": script, "mylib/train.py": script, "configs/a.json": "", "corpus/a": ""})
-        for words in manual.commands("run"):
+        for words in manual.commands("join#run-your-own-script"):
             host = self.start("host", "run", *LOOPBACK, *words[2:], environment={"HOME": str(self.root)})
             host.expect(0, "found True", f" B  {words[-1]}")
 

@@ -295,7 +295,7 @@ class AddressTest(unittest.TestCase):
 
 class GuideTest(unittest.TestCase):
     def test_the_example_runs(self):
-        page = (Path(__file__).parents[2] / "docs/guide/python-messages.md").read_text()
+        page = (Path(__file__).parents[2] / "docs/guide/library.md").read_text()
         (program,) = re.findall(r"(?ms)^```python\n(import asyncio.*?)^```", page)
         self.assertEqual(subprocess.check_output([sys.executable, "-c", program], text=True), "b'hello'\n")
 

@@ -27,7 +27,7 @@ SALES = pd.DataFrame({"day": pd.date_range("2023-01-01", periods=ROWS),
                       "shop": RANDOM.choice(["a", "b, c", None], ROWS),
                       "heat": np.where(RANDOM.random(ROWS) < 0.1, np.nan, RANDOM.normal(size=ROWS).round(2))})
 SOLD = (50 + 20 * (SALES.day.dt.weekday >= 5) + 10 * (SALES.shop == "a") + 5 * SALES.heat.fillna(0)).rename("sold")
-# By scikit-learn itself; docs/guide/sklearn.md gives the reasons.
+# By scikit-learn itself; docs/guide/python.md gives the reasons.
 SKIPPED = ("check_array_api_input", "check_classifiers_multilabel_output_format_decision_function")
 QUICK = {"epochs": 6, "lr": 0.01}
 

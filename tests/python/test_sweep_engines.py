@@ -13,7 +13,8 @@ from sweep_case import LIMIT_S, TESTS, SweepCase, parent_of, proc_file, wait_unt
 sys.path.append(str(TESTS / "e2e"))
 import manual  # noqa: E402
 
-GUIDE = manual.fenced((manual.ROOT / "docs/guide/sweeps.md").read_text(), "python")
+(GRID_SEARCH,) = manual.blocks("python#a-grid-search-on-several-machines", "python")
+(OPTUNA_STUDY,) = manual.blocks("python#joblib-and-optuna", "python")
 ON_LOOPBACK = {
     "host": "127.0.0.1",
     "protocol": "tcp",
@@ -141,7 +142,7 @@ class Optuna(SweepCase):
     def test_the_guide_prunes_trials_in_threads(self):
         self.run_script(
             "x_test, y_test = x, y\n"
-            + GUIDE[1]
+            + OPTUNA_STUDY
             + textwrap.dedent(
                 """
                 states = [trial.state.name for trial in study.trials]
@@ -192,7 +193,7 @@ from distributed import LocalCluster
 from sklearn.datasets import make_classification
 x, y = make_classification(300, 8, n_informative=5, random_state=1)
 with LocalCluster({cluster}, **{ON_LOOPBACK}) as cluster:
-{textwrap.indent(GUIDE[0].replace('"tcp://head:8786"', "cluster.scheduler_address"), "    ")}
+{textwrap.indent(GRID_SEARCH.replace('"tcp://head:8786"', "cluster.scheduler_address"), "    ")}
 serial = GridSearchCV(Classifier(), search.param_grid, cv=folds).fit(x, y)
 for fold in range(len(folds)):
     scores, expected = (done.cv_results_[f"split{{fold}}_test_score"] for done in (search, serial))

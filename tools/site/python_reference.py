@@ -12,9 +12,9 @@ from markup import directive, prose
 MODULES = {
     "gradwire": "python",
     "gradwire.layers": "python",
-    "gradwire.cluster": "matrix-service",
-    "gradwire.rdt": "python-messages",
-    "gradwire.sklearn": "sklearn",
+    "gradwire.cluster": "matmul",
+    "gradwire.rdt": "library",
+    "gradwire.sklearn": "python",
     "gradwire.torch": "elastic",
     "gradwire.torch.split": "split",
     "gradwire.transformers": "trainer",

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""`gradwire export`, which is also the program gradwire-export. See docs/guide/onnx.md."""
+"""`gradwire export`, which is also the program gradwire-export. See docs/guide/training.md."""
 
 import argparse
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Times the grid search of docs/guide/sweeps.md on one Dask worker and on several.
+"""Times the grid search of docs/guide/python.md on one Dask worker and on several.
 
 It has 40 fits of Classifier: eight rates and five folds, on a table of 2,500 x 16 numbers. Each worker is on an
 emulated machine of its own, and runs at a share of one core. That limit includes the programs that a fit starts.
