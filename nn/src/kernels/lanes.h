@@ -24,7 +24,7 @@
 
 /* Inlined for speed alone.  With sanitizers each copy would be slow to compile. */
 #ifdef GRADWIRE_SANITIZED
-#define HOT static __attribute__((noinline))
+#define HOT static __attribute__((noinline, unused))
 #else
 #define HOT INLINE
 #endif
