@@ -20,6 +20,10 @@ from gradwire.cli import make_parser  # noqa: E402
 Parser = argparse.ArgumentParser
 NOTICE = "Written by tools/cli_reference.py from the parser. Do not edit."
 COMMON = "Every command takes `-h` or `--help`, and `gradwire --version` prints the version."
+FORWARDED = (
+    "These take the arguments of `gradwire-coordinator COMMAND`, which `gradwire COMMAND --help` lists. "
+    "A job runs on this machine and opens no port for nodes, unless `--pool` or a cluster option asks for them."
+)
 BASH = """\
 # shellcheck shell=bash
 # SPDX-License-Identifier: MIT
@@ -112,13 +116,45 @@ def table_row(name: str, meaning: str) -> str:
     return "| " + " | ".join(cell.replace("|", r"\|") for cell in cells) + " |"
 
 
+def table(title: str, rows: list[tuple[str, str]]) -> str:
+    return "\n".join([f"| {title} | Meaning |", "|---|---|", *(table_row(*row) for row in rows)])
+
+
+def is_forwarded(command: Parser) -> bool:
+    """Whether the command passes its arguments on to gradwire-coordinator."""
+    return synopsis(command).endswith(" ARGUMENT...")
+
+
+def forwarded_section(forwarded: dict[str, Parser]) -> list[str]:
+    """Lists these commands in one table, and the options that several of them share only once."""
+    parts = ["## Commands of the coordinator", FORWARDED]
+    parts.append(table("Command", [(name, str(command.description)) for name, command in forwarded.items()]))
+    users: dict[str, list[str]] = {}
+    for name, command in forwarded.items():
+        for title, rows in sections(command):
+            users.setdefault(table(title, rows), []).append(f"`{name}`")
+    for options, names in users.items():
+        parts += [f"These options are for {', '.join(names)}:", options]
+    return parts
+
+
 def markdown(parser: Parser) -> str:
     parts = ["# Options of gradwire", f"<!-- {NOTICE} -->"]
-    parts.append(f"{COMMON} [Command line](cli.md#gradwire) has the exit codes, and links to each command's guide.")
+    parts.append(f"{COMMON} [Command line](cli.md#gradwire) has the exit codes and further rules.")
+    parts += forwarded_section({name: command for name, command in commands(parser).items() if is_forwarded(command)})
+    first_user: dict[tuple[str, str], str] = {}
     for name, command in commands(parser).items():
+        if is_forwarded(command):
+            continue
         parts += [f"## {name}", str(command.description), f"```text\n{synopsis(command)}\n```"]
+        repeated: dict[str, list[str]] = {}
         for title, rows in sections(command):
-            parts.append("\n".join([f"| {title} | Meaning |", "|---|---|", *(table_row(*row) for row in rows)]))
+            for row in rows:
+                if first_user.setdefault(row, name) != name:
+                    repeated.setdefault(first_user[row], []).append(f"`{row[0]}`")
+            if new_rows := [row for row in rows if first_user[row] == name]:
+                parts.append(table(title, new_rows))
+        parts += [f"As for [`{other}`](#{other}): {', '.join(names)}." for other, names in repeated.items()]
         parts += remarks(command)
     return "\n\n".join(parts) + "\n"
 
