@@ -58,7 +58,7 @@ enum nn_format nn_data_format(const char *path);
 /* Whether this .npz file holds test samples (x_test) as well as training samples. */
 bool nn_data_has_test(const char *path);
 
-/* What in a table is not data; see data.csv.layout in docs/guide/data.md. */
+/* What in a table is not data; see data.csv.layout in docs/reference/input-formats.md. */
 enum nn_table_layout {
     NN_LAYOUT_BASIC,  /* titles, comments and a last row called Total */
     NN_LAYOUT_DETECT, /* titles, comments, group titles, a last row of sums, cells beside a table */
