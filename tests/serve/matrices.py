@@ -168,7 +168,7 @@ def nodes_come_and_go():
         assert cluster.last_report.remote_blocks == 0
         first = service.node("first", "--impair", "rate=50kbit")  # minutes for this product
         future = cluster.matmul_async(a, a)
-        cluster.add(1, 1, distribute=False)  # requests are taken in order, so the product has been assigned
+        cluster.add_async(1, 1, distribute=False).result()  # requests are taken in order, so the product was assigned
         second = service.node("second", "--impair", "loss=5%")
         first.kill()
         same(future.result(), a @ a)
@@ -181,7 +181,7 @@ def nodes_come_and_go():
         for i, future in enumerate(futures):
             same(future.result(), (a + i) @ a)
         e2e.finish(service.process)
-        raises(gradwire.PeerError, "closed", cluster.matmul, a, a)
+        raises(gradwire.PeerError, "cannot connect to", cluster.matmul, a, a)
 
 
 def numpy_network():
