@@ -133,8 +133,8 @@ enum nn_background { NN_BACKGROUND_WHITE, NN_BACKGROUND_GRAY, NN_BACKGROUND_BLAC
 struct nn_pixels {
     double black, white; /* of samples of more than 8 bits; both 0: 0 and 65535, or 1 for floats */
     enum nn_background background; /* of transparent pixels */
-    bool scales_jpeg; /* a large JPEG is decoded at a reduced size.  A fitted schema overrides this
-                       */
+    /* A large JPEG is decoded at a reduced size.  A fitted schema overrides this. */
+    bool scales_jpeg;
 };
 
 struct nn_image_options {
@@ -148,10 +148,10 @@ struct nn_image_options {
      * except that the error alone names a single one.  The last on_progress has done == total. */
     void (*on_bad)(const char *problem, void *arg);
     void (*on_progress)(uint64_t done, uint64_t total, void *arg);
+    void *arg;
 
     /* May be NULL.  It gets the most bytes that decoding an image takes, and false refuses it. */
     bool (*may_allocate)(size_t len, void *arg);
-    void *arg;
 };
 
 struct nn_split {
@@ -212,8 +212,8 @@ struct nn_data_options {
      * warning. */
     bool checks_images;
 
-    /* Only the errors, notes, schema, sizes and answers are wanted.  The samples must not be read.
-     */
+    /* Only the errors, notes, schema, sizes and answers are wanted.  The caller must not read the
+     * samples. */
     bool is_trial;
 };
 
