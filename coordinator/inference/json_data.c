@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/inference/json_data.h>
 
+#include <assert.h>
 #include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -41,6 +42,7 @@ static const char *skip_list(const char *at, const char *end)
     const char *closing = NULL;
     size_t depth = 0;
 
+    assert(at);
     do {
         if (!closing || closing < at)
             closing = memchr(at, ']', (size_t)(end - at));

@@ -11,6 +11,8 @@
 #include "../base/sizes.h"
 #include "thin_lanes.h"
 
+#include <assert.h>
+
 enum {
     LINE_LEN = 64,
     LINE = LINE_LEN / sizeof(real),
@@ -301,6 +303,7 @@ static void multiply_row(const struct product *product)
 /* The rows of C must be contiguous. */
 static void multiply_tiles(const struct product *product, real *panel)
 {
+    assert(product->k > 0); /* the first term overwrites C */
     if (product->m == 1 && product->n >= ROW_COLUMNS_MIN && product->of_b.column == 1) {
         multiply_row(product);
         return;

@@ -39,6 +39,8 @@ static struct range all_classes(const struct job *job)
 HOT void around_exp(const struct job *job, strip_fn *before, strip_fn *after)
 {
     const struct outputs *o = &job->o;
+
+    assert(o->count > 0);
     const size_t chunk = whole_lines(CHUNK_FLOATS / o->count);
 
     for (size_t first = 0; first < o->classes; first += chunk) {

@@ -141,6 +141,7 @@ static int borrow(struct numbers *numbers, const struct load *load,
 {
     *numbers =
         (struct numbers){.values = given->values, .is_f64 = given->is_f64, .rows = given->rows};
+    assert(given->width > 0);
     if (given->width > NN_COLUMNS_MAX)
         return refuse_width(load);
     for (size_t i = 0; i < given->width; i++)
