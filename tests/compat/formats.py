@@ -123,6 +123,7 @@ def every_value_is_stated(work):
     del stored["cluster.kernel"]
     upgraded = flattened(work.result("plan stopped/local/config.json")["configuration"])
     assert upgraded == stored | flattened(ADDED_SINCE_0_1_0) | {"format": 3}, upgraded
+    assert work.result("plan ed2dce32/configs/fast.json")["configuration"]["model"]["math"] == "fast-0.8"
     # `init` wrote such files for images.
     config = json.loads(work.text("ed2dce32/configs/pixels.json"))
     for reads_all, suffixes in ((True, None), (False, [".jpg", ".jpeg", ".png"])):

@@ -83,14 +83,14 @@ static void run_backwards(void *context, uint32_t parts, nn_part_fn *fn, void *a
         fn(arg, parts, parts % THREADS);
 }
 
-static struct nn_model *open_model(const struct example *example)
+static struct nn_model *open_model(const struct example *example, const char *math)
 {
     struct nn_model *model = NULL;
     struct nn_error error;
     char json[1024];
 
-    snprintf(json, sizeof json, "{'input':%s,'layers':['batch_norm',%s],'loss':'mse'}",
-             example->input, example->layers);
+    snprintf(json, sizeof json, "{'input':%s,'layers':['batch_norm',%s],'loss':'mse','math':'%s'}",
+             example->input, example->layers, math);
     for (char *quote = strchr(json, '\''); quote != NULL; quote = strchr(quote, '\''))
         *quote = '"';
     if (nn_model_open(&model, json, strlen(json), &error) < 0)
@@ -131,10 +131,10 @@ static void fold_leaf(uint64_t *hash, const struct nn_model *model, struct nn_sc
     nn_floats_free(targets);
 }
 
-static uint64_t hash_layers(const struct example *example, bool has_threads)
+static uint64_t hash_layers(const struct example *example, const char *math, bool has_threads)
 {
     const struct nn_pool_config config = {THREADS, available, run_backwards, NULL};
-    struct nn_model *model = open_model(example);
+    struct nn_model *model = open_model(example, math);
     struct nn_scratch *scratch;
     struct nn_pool *pool;
     uint64_t hash = 0;
@@ -222,8 +222,8 @@ int main(void)
 
     nn_thread_init();
     for (const struct example *e = examples; e < examples + COUNT(examples); e++) {
-        wrong += is_wrong(e->layers, hash_layers(e, false), e->hash) ||
-                 is_wrong(e->layers, hash_layers(e, true), e->hash);
+        wrong += is_wrong(e->layers, hash_layers(e, "standard", false), e->hash) ||
+                 is_wrong(e->layers, hash_layers(e, "fast-0.8", true), e->hash);
     }
     for (int kind = 0; kind < NN_LOSSES; kind++)
         wrong += is_wrong("a loss", hash_loss((enum nn_loss_kind)kind), loss_hashes[kind]);

@@ -189,6 +189,8 @@ struct nn_description {
     /* Training rounds the operands of dense layers and direct convolutions to bfloat16.  Processors
      * without an instruction for that emulate it, and get the same bits. */
     bool bf16_math;
+    /* With fast_math: the arithmetic that it had up to release 0.8.0, for what was stored then. */
+    bool math_0_8;
 };
 
 struct nn_model; /* opaque, immutable once built: threads may share it */
