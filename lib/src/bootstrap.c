@@ -7,6 +7,7 @@
 #include <string.h>
 
 static const uint64_t grace_ns = 2000000000; /* for the other side's dial to arrive */
+static const uint64_t redial_pause_ns = 10000000;
 
 enum { TABLE_LEN_MAX = GRADWIRE_RANKS_MAX * (2 + 8 + CONTACT_LEN_MAX) };
 
@@ -199,6 +200,10 @@ static void dial(struct bootstrap *bootstrap)
         if (err != 0 && is_required(bootstrap, peer) && peer->candidates.count == 1)
             links_blame(links, peer->rank, GRADWIRE_EPEER, "cannot be dialed");
     }
+    if (bootstrap->redial_ns != 0 && has_passed(peers, bootstrap->redial_ns)) {
+        bootstrap->redial_ns = 0;
+        peers_dial_now(peers, links->relay.hub);
+    }
 }
 
 void bootstrap_advance(struct bootstrap *bootstrap)
@@ -267,6 +272,19 @@ static void explain(const struct links *links, enum hello_result result, const s
     }
 }
 
+/* Whether a stranger at this rendezvous may be early for the next group that will form here. */
+static bool is_giving_up_rendezvous(const struct bootstrap *bootstrap)
+{
+    struct links *links = bootstrap->links;
+
+    if (!bootstrap->has_rendezvous || links->rank != 0 || !bootstrap->has_table)
+        return false;
+    for (uint32_t r = 1; r < links->size; r++)
+        if (links_has_left(links, r))
+            return true;
+    return links->failure.code != 0 || links->relay.is_leaving;
+}
+
 void bootstrap_on_hello(struct bootstrap *bootstrap, struct peer_link *link, const uint8_t *bytes,
                         size_t len)
 {
@@ -288,9 +306,11 @@ void bootstrap_on_hello(struct bootstrap *bootstrap, struct peer_link *link, con
         if (!bootstrap->has_table && is_from_rank)
             links->failure = refusal;
     }
-    if (refusal.code != 0)
+    const bool must_explain = refusal.code != 0 && !is_giving_up_rendezvous(bootstrap);
+
+    if (must_explain)
         links_send_failure(links, link, &refusal);
-    peers_close_link(&links->peers, link, refusal.code != 0);
+    peers_close_link(&links->peers, link, must_explain);
 }
 
 void bootstrap_on_refusal(struct bootstrap *bootstrap, const struct peer *peer,
@@ -334,11 +354,9 @@ void bootstrap_on_closed(struct bootstrap *bootstrap, struct peer *peer, enum rd
         bootstrap_on_refusal(bootstrap, peer, &failure);
     } else if (reason == RDT_CLOSED_TIMEOUT) {
         peers_dial_now(&links->peers, peer); /* it may not have started yet */
-    } else if (bootstrap->has_rendezvous && peer->rank == 0 &&
-               bootstrap->rendezvous_retries < BOOTSTRAP_RETRIES_MAX) {
-        /* An earlier group may just be giving up that port. */
-        bootstrap->rendezvous_retries++;
-        peers_dial_now(&links->peers, peer);
+    } else if (bootstrap->has_rendezvous && peer->rank == 0) {
+        /* An earlier group still has that port, for as long as its rank 0 needs to close it. */
+        bootstrap->redial_ns = links->peers.now_ns + redial_pause_ns;
     } else if (is_certain(bootstrap, &bootstrap->addresses[peer->rank])) {
         links_blame(links, peer->rank, GRADWIRE_EPEER,
                     "ended the connection before joining the group");

@@ -12,13 +12,11 @@
 
 enum { BOOTSTRAP_VERSION = 6 }; /* of everything that ranks send each other */
 
-enum { BOOTSTRAP_RETRIES_MAX = 100 }; /* each takes a handshake */
-
 struct bootstrap {
     struct links *links;
-    uint32_t rendezvous_retries; /* after rank 0 has ended a connection without answering */
-    struct sockets *sockets;     /* NULL on a rank with one I/O thread */
+    struct sockets *sockets; /* NULL on a rank with one I/O thread */
     bool has_rendezvous;
+    uint64_t redial_ns;                    /* when to dial the rendezvous again; 0: not planned */
     bool are_all_listening;                /* otherwise the ranks may start at any time */
     bool has_reported[GRADWIRE_RANKS_MAX]; /* rank 0 has been sent the addresses of that rank */
     uint32_t reported_count;               /* on rank 0 */

@@ -37,6 +37,23 @@ START_TEST(a_rendezvous__forms_a_group_that_refuses_a_duplicate)
 }
 END_TEST
 
+START_TEST(a_rendezvous__lets_the_next_group_wait_while_rank_0_keeps_the_last_one)
+{
+    char rendezvous[128];
+
+    for (int r = 0; r < 2; r++)
+        join(r, ranks_options(r, 2), r ? gradwire_address(groups[0]) : "localhost:0");
+    ranks_expect(0, "");
+    snprintf(rendezvous, sizeof rendezvous, "%s", gradwire_address(groups[0]));
+    gradwire_close(groups[1]);
+    join(1, ranks_options(1, 2), rendezvous);
+    ck_assert_int_eq(gradwire_wait(requests[1], 200), GRADWIRE_PENDING);
+    gradwire_close(groups[0]);
+    join(0, ranks_options(0, 2), rendezvous);
+    ranks_expect(0, "");
+}
+END_TEST
+
 START_TEST(a_rendezvous__reports_different_sizes_and_missing_ranks)
 {
     struct gradwire_options options = ranks_options(0, 3);
@@ -529,6 +546,7 @@ int main(void)
     TCase *tcase = tcase_create("groups");
 
     tcase_add_test(tcase, a_rendezvous__forms_a_group_that_refuses_a_duplicate);
+    tcase_add_test(tcase, a_rendezvous__lets_the_next_group_wait_while_rank_0_keeps_the_last_one);
     tcase_add_test(tcase, a_rendezvous__reports_different_sizes_and_missing_ranks);
     tcase_add_loop_test(tcase, mismatched_calls__fail_on_every_rank, 0,
                         sizeof mismatches / sizeof *mismatches);
