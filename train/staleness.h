@@ -5,6 +5,19 @@
 /*
  * The arithmetic with which parameter servers allow for stale gradients.  A replay repeats it, so a
  * change to any of its results needs a new enum server_rule.
+ *
+ * With W workers, the servers change the optimizer as follows:
+ *
+ * - Momentum and Nesterov: 1 - momentum, the gradient and the weight decay are divided by 2W - 1.
+ *   The rate is multiplied by (2W - 1) / W^2.
+ * - Adam and AdamW: 1 - beta1 is divided by W, but the bias correction keeps the configured beta1.
+ *   beta2 is at least the new beta1.  The rate is divided by sqrt(W).
+ * - RMSProp: the rate is divided by the square root of the staleness.
+ * - Plain SGD, or a momentum of 0: the rate is divided by the staleness.
+ *
+ * In the first two cases, a gradient whose staleness is above 2W is multiplied by 2W / staleness.
+ * In those cases a worker also gets weights that are extrapolated along the momentum, by one step
+ * for each gradient in flight, plus W - 1.
  */
 
 #include <cluster/collective/encoding.h>

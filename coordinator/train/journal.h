@@ -59,7 +59,9 @@ bool journal_is_lost(const struct journal *journal, struct roster *roster,
                      const struct position *snapshot);
 
 /* Makes the position one that a node or the snapshot holds, with the newest scores known for it.
- * Returns a node that is ahead instead, if there is one: ask it for the missing reports first. */
+ * Returns a node that is ahead instead, if there is one: ask it for the missing reports first.
+ * Otherwise the run continues at the log's last step if a node or the snapshot holds its state.  If
+ * not, it repeats one step from a node that is that far behind, or else returns to the snapshot. */
 struct roster_node *journal_reconcile(struct journal *journal, struct roster *roster,
                                       const struct position *snapshot);
 

@@ -217,7 +217,7 @@ static double bias(double beta, uint64_t steps)
     return 1 - power;
 }
 
-/* The table of docs/design/strategies.md, for the optimizers of the problems. */
+/* The rules of train/staleness.h, for the optimizers of the problems. */
 static struct nn_optim served_optim(const struct oracle_segments *o, uint64_t step)
 {
     const struct nn_optim *configured = &o->problem->coord.optim;

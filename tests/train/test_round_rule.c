@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* The formulas of docs/design/strategies.md, on matrices with known singular values. */
+/* The formulas of train/round_rule.h, on matrices with known singular values. */
 #include <train/round_rule.h>
 
 #include <check.h>

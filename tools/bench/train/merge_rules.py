@@ -6,7 +6,7 @@ need not be idle. Runs that are already in the --json file are not repeated.
 
 One process plays all members, with the rounds of lib/src/elastic/rounds.h. The period is the steps of a round, and the
 delay is the steps until its total arrives. Signed figures are changes in validation loss from the plain mean with the
-same seed, as the mean and range of three seeds; lower is better. "Default" is the rule of docs/design/strategies.md,
+same seed, as the mean and range of three seeds; lower is better. "Default" is the rule of lib/src/elastic/merge_rule.c,
 and "unfaded" keeps it in long rounds. "Damped" keeps the norm instead of the main step, "undamped" does not blend with
 the plain delta, and "restored" also scales the average to the members' mean norm.
 
