@@ -85,8 +85,8 @@ static const struct example fast_examples[] = {
 };
 
 static const struct example bf16_examples[] = {
-    {"[2,9,8]", RESIDUAL, 7, 0x27adbfdad223ee0a},   {"[1,6,7]", STRIDED, 3, 0x8c5c5a2b188a004d},
-    {"[1,6,7]", STRIDED, 32, 0xe5770a1b9fb7e714},   {"[2,5,6]", SHORTCUTS, 11, 0x4da15bad4c7500c5},
+    {"[2,9,8]", RESIDUAL, 7, 0xf67c524a2ea7d35f},   {"[1,6,7]", STRIDED, 3, 0x8c5c5a2b188a004d},
+    {"[1,6,7]", STRIDED, 32, 0xe5770a1b9fb7e714},   {"[2,5,6]", SHORTCUTS, 11, 0xe8bb3f51940c4176},
     {"[1,2,2]", GATED(266), 8, 0x003db09666aac91d}, {"[301]", DENSE, 1, 0x43b73436c5063956},
     {"[301]", DENSE, 21, 0xf8a8419cceda3a48},
 };
@@ -181,7 +181,7 @@ int main(void)
     for (size_t i = 0; i < sizeof examples / sizeof *examples; i++)
         wrong += is_wrong(&examples[i], "standard", &config);
     for (size_t i = 0; i < sizeof fast_examples / sizeof *fast_examples; i++)
-        wrong += is_wrong(&fast_examples[i], "fast", &config);
+        wrong += is_wrong(&fast_examples[i], "fast-0.8", &config);
     for (size_t i = 0; i < sizeof bf16_examples / sizeof *bf16_examples; i++)
         wrong += is_wrong(&bf16_examples[i], "bf16", &config);
     printf("%s: %zu wrong, %zu loops split\n", nn_isa(), wrong, splits);

@@ -210,12 +210,14 @@ START_TEST(fingerprint__does_not_depend_on_openblas)
 }
 END_TEST
 
-/* One or two images take other paths through the transforms and products than five do. */
+/* One or two images take other paths through the transforms and products than five do.  Only
+ * fast-0.8 evaluates such small images in tiles. */
 START_TEST(leaf__fast_math_gives_a_lone_image_the_bits_of_a_batch)
 {
     enum { COUNT = 5 };
     static const char fast[] =
-        "{\"input\":[17,11,9],\"math\":\"fast\",\"layers\":[{\"conv\":20,\"kernel\":3,\"pad\":1},"
+        "{\"input\":[17,11,9],\"math\":\"fast-0.8\",\"layers\":["
+        "{\"conv\":20,\"kernel\":3,\"pad\":1},"
         "{\"conv\":100,\"kernel\":3},{\"max_pool\":2},{\"conv\":90,\"kernel\":3,\"pad\":1},"
         "{\"conv\":20,\"kernel\":3,\"pad\":1}],\"loss\":\"mse\"}";
     struct nn_scratch *work;
@@ -243,6 +245,56 @@ START_TEST(leaf__fast_math_gives_a_lone_image_the_bits_of_a_batch)
     nn_floats_free(x);
     nn_scratch_free(work);
     close_all();
+}
+END_TEST
+
+/* The hashes of a convolution's results. */
+struct conv_bits {
+    uint64_t prediction, gradient;
+};
+
+static struct conv_bits bits_of_conv(const char *math, int side)
+{
+    enum { COUNT = 2 };
+    char conv[128];
+    struct nn_scratch *work;
+    struct nn_result result;
+
+    snprintf(conv, sizeof conv,
+             "{\"input\":[64,%d,%d],\"math\":\"%s\",\"loss\":\"mse\","
+             "\"layers\":[{\"conv\":64,\"kernel\":3,\"pad\":1}]}",
+             side, side, math);
+    ck_assert_int_eq(nn_model_open(&model, conv, strlen(conv), NULL), 0);
+    ck_assert_int_eq(nn_scratch_open(&work, model, COUNT), 0);
+    weights = nn_floats(model->parameters);
+    nn_model_init(model, 7, weights);
+    float *gradient = nn_floats(model->parameters);
+    const struct nn_batch batch = {.x = weights, .targets = weights, .count = COUNT};
+
+    nn_gradient(work, weights, &batch, gradient, &result);
+    const struct conv_bits bits = {
+        nn_hash64(nn_infer(work, weights, &batch), COUNT * model->outputs * sizeof(float)),
+        nn_hash64(gradient, model->parameters * sizeof(float))};
+
+    nn_floats_free(gradient);
+    nn_scratch_free(work);
+    close_all();
+    return bits;
+}
+
+START_TEST(leaf__small_images_train_in_tiles_but_are_predicted_directly)
+{
+    nn_thread_init();
+    for (int side = 3; side <= 7; side++) {
+        const struct conv_bits fast = bits_of_conv("fast", side);
+        const struct conv_bits standard = bits_of_conv("standard", side);
+        const struct conv_bits stored = bits_of_conv("fast-0.8", side);
+
+        ck_assert_uint_ne(stored.prediction, standard.prediction);
+        ck_assert_uint_eq(fast.prediction, side < 6 ? standard.prediction : stored.prediction);
+        ck_assert_uint_ne(stored.gradient, standard.gradient);
+        ck_assert_uint_eq(fast.gradient, stored.gradient);
+    }
 }
 END_TEST
 
@@ -316,6 +368,7 @@ int main(void)
         leaf__bits_do_not_depend_on_place,
         leaf__threads_in_parallel_give_the_bits_of_one,
         leaf__fast_math_gives_a_lone_image_the_bits_of_a_batch,
+        leaf__small_images_train_in_tiles_but_are_predicted_directly,
         leaf__inference_scratch_gives_the_same_outputs,
         fingerprint__same_again_and_different_for_what_differs,
         fingerprint__does_not_depend_on_openblas,

@@ -274,6 +274,7 @@ static void draw_wide_net(struct net *net, uint64_t seed)
     net->description.input.height += roll(&state, 14);
     net->description.input.width += roll(&state, 14);
     net->description.fast_math = roll(&state, 2) == 0;
+    net->description.math_0_8 = net->description.fast_math && seed % 2 == 1;
     while (net->description.count < layers) {
         struct nn_layer layer = draw_wide_layer(&state, channels);
         const uint32_t count = (uint32_t)net->description.count;
@@ -315,6 +316,7 @@ START_TEST(inference__fast_math_keeps_its_bits)
 
     for (uint64_t seed = 1; seed <= seeds(24); seed++) {
         net_draw_fast(&net, seed);
+        net.description.math_0_8 = seed % 2 == 1; /* it uses tiles for the smallest images too */
         check_net(&net, seed, 6);
     }
 }
@@ -356,20 +358,23 @@ START_TEST(inference__padding_is_multiplied_in_a_batch_of_any_size)
 }
 END_TEST
 
-/* Many kernels and few tiles; more terms than one stretch; groups of whole blocks. */
+/* Many kernels and few tiles, in one round or two; more terms than one stretch; groups of whole
+ * blocks. */
 START_TEST(inference__large_layers_keep_their_bits)
 {
     static const char *const models[] = {
-        "{\"input\":[100,7,6],\"math\":\"fast\",\"loss\":\"mse\",\"layers\":["
+        "{\"input\":[100,7,6],\"math\":\"fast-0.8\",\"loss\":\"mse\",\"layers\":["
         "{\"conv\":110,\"kernel\":3,\"pad\":1,\"name\":\"a\"},"
         "{\"conv\":110,\"kernel\":3,\"pad\":1,\"bias\":false},\"batch_norm\",{\"add\":\"a\"},"
         "\"relu\","
         "{\"conv\":96,\"kernel\":3},\"tanh\",{\"max_pool\":2}]}",
+        "{\"input\":[260,7,10],\"loss\":\"mse\",\"layers\":[{\"conv\":260,\"kernel\":3,\"pad\":1}]"
+        "}",
         "{\"input\":[64,5,9],\"loss\":\"mse\",\"layers\":["
         "{\"conv\":160,\"kernel\":3,\"pad\":1,\"groups\":2},\"relu\",{\"dense\":70}]}"};
     struct threads threads = {.count = 3};
 
-    for (size_t i = 0; i < 2; i++)
+    for (size_t i = 0; i < sizeof models / sizeof *models; i++)
         check_model(open_model(models[i]), &(struct trial){.count = 3, .threads = &threads});
 }
 END_TEST

@@ -45,10 +45,13 @@ enum infer_method infer_method_of(const struct node *node)
 
     if (l->kind == NN_DENSE)
         return INFER_DIRECT;
+    /* Even with half-empty blocks, since its op would transform the kernels in every call. */
+    if (winograd_predicts(node))
+        return INFER_TILED;
     if (!fills_blocks(l->units))
         return INFER_OP;
     if (l->groups == 1)
-        return winograd_applies(node) ? INFER_TILED : INFER_DIRECT;
+        return INFER_DIRECT;
     if (l->groups == l->units && l->groups == node->in.channels)
         return INFER_WINDOW;
     const bool has_whole_blocks =

@@ -154,7 +154,7 @@ static void run_few_tiles(const void *arg, struct part part)
     for (size_t unit = part.first * BLOCK; unit < part.end * BLOCK; unit += BLOCK) {
         blocked_best()->few_tiles(
             &(struct few_tiles){.channels = node->in.channels,
-                                .has_one_tile = r->count == 1,
+                                .tiles = r->count,
                                 .x = pass->op.scratch,
                                 .kernels = pass->weights.packed + unit * node_fan_in(node),
                                 .sums = products});

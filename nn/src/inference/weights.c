@@ -10,8 +10,9 @@
 #include <string.h>
 
 enum {
-    TRANSPOSED_TERMS = 64,   /* that are packed at once, so that their lines stay in the cache */
-    CACHED_KERNELS = 96 * 96 /* their points are not much more than the second-level cache holds */
+    TRANSPOSED_TERMS = 64,    /* that are packed at once, so that their lines stay in the cache */
+    CACHED_KERNELS = 96 * 96, /* their points are not much more than the second-level cache holds */
+    SHARED_KERNELS = 256 * 256 /* likewise for a core's share of the last cache */
 };
 
 static size_t groups_of(const struct node *node)
@@ -41,8 +42,9 @@ bool infer_stores_points(const struct node *node)
     const size_t tiles =
         div_ceil(node->out.height, TILE_SIDE) * div_ceil(node->out.width, TILE_SIDE);
     const size_t kernels = (size_t)node->in.channels * node->layer.units;
+    const size_t few = kernels <= SHARED_KERNELS ? FEW_TILES : 2 * FEW_TILES;
 
-    return infer_method_of(node) == INFER_TILED && (tiles > FEW_TILES || kernels <= CACHED_KERNELS);
+    return infer_method_of(node) == INFER_TILED && (tiles > few || kernels <= CACHED_KERNELS);
 }
 
 /* The lengths of the arrays in struct node_weights. */

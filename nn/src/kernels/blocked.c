@@ -497,8 +497,10 @@ INLINE void multiply_tiles(const struct few_tiles *job, size_t tiles, size_t hel
 
 static void few_tiles(const struct few_tiles *job)
 {
-    if (job->has_one_tile)
+    if (job->tiles == 1)
         multiply_tiles(job, 1, 1);
+    else if (job->tiles == 2)
+        multiply_tiles(job, 2, 2);
     else
         multiply_tiles(job, FEW_TILES, HELD_TILES);
 }

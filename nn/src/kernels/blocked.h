@@ -79,8 +79,7 @@ enum { FEW_TILES = 4 };
 
 /* The products of all points, for one block of units.  The kernels are transformed in registers. */
 struct few_tiles {
-    size_t channels;
-    bool has_one_tile;
+    size_t channels, tiles;
     const float *x;       /* (blocks, POINTS, FEW_TILES, BLOCK) */
     const float *kernels; /* (channels, 3, 3, BLOCK) */
     float *sums;          /* (POINTS, FEW_TILES, BLOCK) */

@@ -70,6 +70,8 @@ static struct conv_memory memory(const struct node *node, const struct tail *tai
         const struct passes passes = passes_of(node, tail, n);
 
         cover(&most, passes.output, 0);
+        if (winograd_applies(node) && !winograd_predicts(node))
+            cover(&most, conv_output_memory(node, tail, n), 0);
         cover(&most, passes.weight_gradient, unpooled_floats(node, tail, n));
         cover(&most, passes.input_gradient, unpooled_floats(node, tail, n));
     }
@@ -274,8 +276,9 @@ static void direct_forward(const struct op_pass *pass)
 static void forward(const struct op_pass *pass)
 {
     const struct op_pass conv = conv_pass(pass);
+    const bool uses_winograd = (pass->training ? winograd_applies : winograd_predicts)(pass->node);
 
-    (winograd_applies(pass->node) ? winograd_forward : direct_forward)(&conv);
+    (uses_winograd ? winograd_forward : direct_forward)(&conv);
     if (pass->tail.norm != NULL) {
         const struct op_pass norm = norm_pass(pass, &conv);
 

@@ -9,6 +9,11 @@
 enum {
     CHANNELS_MIN = 16, /* below this or SIDE_MIN, the transforms cost more than they save */
     SIDE_MIN = 3,
+    /* A single image must repay reading or transforming the kernels: it needs as many pixels as
+     * TILES_MIN tiles that are filled this well, and VALUES_MIN pixels times channels. */
+    TILE_PIXELS_MIN = 9,
+    TILES_MIN = 4,
+    VALUES_MIN = 2048,
     STORED_KERNELS_MAX = 96 * 96, /* their points stay in the second-level cache */
     BLOCK_CHANNELS = 48
 };
@@ -21,6 +26,17 @@ bool winograd_applies(const struct node *node)
            !node_has_stride(node) && l->groups == 1 &&
            size_min(node->in.channels, l->units) >= CHANNELS_MIN &&
            size_min(node->out.height, node->out.width) >= SIDE_MIN;
+}
+
+bool winograd_predicts(const struct node *node)
+{
+    const struct tiling image = winograd_tiling(node, NULL, 1);
+    const size_t pixels = image.outputs[0] * image.outputs[1];
+    const bool fills_tiles =
+        pixels >= TILE_PIXELS_MIN * size_max(winograd_columns(&image), TILES_MIN);
+    const bool is_large = pixels * size_min(node->in.channels, node->layer.units) >= VALUES_MIN;
+
+    return winograd_applies(node) && (node->math_0_8 || (fills_tiles && is_large));
 }
 
 bool winograd_pools(const struct tail *tail)

@@ -14,8 +14,12 @@
 #include "../kernels/transforms.h"
 #include "conv.h"
 
-/* Depends on the model alone, so that a prediction does not depend on the size of its batch. */
+/* Does training use the algorithm for this node? */
 bool winograd_applies(const struct node *node);
+
+/* Do evaluation and inference use it too?  A prediction must not depend on the size of its batch,
+ * so they do only where it pays for a single image. */
+bool winograd_predicts(const struct node *node);
 
 /* Does winograd_output do the tail's pool itself? */
 bool winograd_pools(const struct tail *tail);
