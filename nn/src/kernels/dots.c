@@ -180,16 +180,5 @@ static void run_block(const struct dots *job)
 
 void FOR_ISA(dots)(const struct dots *job)
 {
-    struct dots block = *job;
-
-    for (size_t i = 0; i < job->rows; i += BLOCK_ROWS) {
-        for (size_t k = 0; k < job->cols; k += BLOCK_COLS) {
-            block.rows = size_min(job->rows - i, BLOCK_ROWS);
-            block.cols = size_min(job->cols - k, BLOCK_COLS);
-            block.a = job->a + i * job->a_row;
-            block.at = job->at + k;
-            block.y = job->y + i * job->y_row + k;
-            run_block(&block);
-        }
-    }
+    dots_in_blocks(job, BLOCK_ROWS, BLOCK_COLS, run_block);
 }

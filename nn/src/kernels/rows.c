@@ -466,12 +466,6 @@ static void pack_x(const struct rows *job, struct range terms, const struct piec
     }
 }
 
-/* The size of equal blocks of at most `most`, a multiple of `unit`. */
-static size_t even_block(size_t count, size_t most, size_t unit)
-{
-    return div_ceil(div_ceil(count, div_ceil(count, most)), unit) * unit;
-}
-
 static __attribute__((noinline)) void multiply_packed(const struct rows *job, size_t all_cols)
 {
     _Alignas(64) float panels[PACKED_COLS / PANEL * PANEL_FLOATS];

@@ -63,6 +63,30 @@ struct dots {
     size_t y_row;
 };
 
+/* Calls `fn` for each block of at most so many rows and columns. */
+static inline void dots_in_blocks(const struct dots *job, size_t rows, size_t cols,
+                                  void (*fn)(const struct dots *block))
+{
+    struct dots block = *job;
+
+    for (size_t i = 0; i < job->rows; i += rows) {
+        for (size_t k = 0; k < job->cols; k += cols) {
+            block.rows = size_min(job->rows - i, rows);
+            block.cols = size_min(job->cols - k, cols);
+            block.a = job->a + i * job->a_row;
+            block.at = job->at + k;
+            block.y = job->y + i * job->y_row + k;
+            fn(&block);
+        }
+    }
+}
+
+/* The size of equal blocks of at most `most`, a multiple of `unit`. */
+static inline size_t even_block(size_t count, size_t most, size_t unit)
+{
+    return div_ceil(div_ceil(count, div_ceil(count, most)), unit) * unit;
+}
+
 /*
  * A row of a max pool, of all channels: y[c][p][s] = the largest of the window of pixel p, sample
  * s. Windows stand side by side; the place of the first of the largest is kept, row by row.  A NaN

@@ -24,12 +24,6 @@ bool rounded_applies(const struct node *node)
            (l->kind == NN_DENSE || (l->units / l->groups >= UNITS_MIN && !winograd_applies(node)));
 }
 
-/* The size of equal blocks of at most `most`, a multiple of `unit`. */
-static size_t block_size(size_t count, size_t most, size_t unit)
-{
-    return div_ceil(div_ceil(count, div_ceil(count, most)), unit) * unit;
-}
-
 static size_t block_terms_max(void)
 {
     return 2 * BLOCK_WORDS / rounding_best()->pair_words;
@@ -97,7 +91,7 @@ static size_t cols_of(const struct rows *job)
 static void multiply_rows(const struct rows *jobs, size_t count, struct range rows, size_t first)
 {
     _Alignas(64) float a[BLOCK_ROWS * A_ROW];
-    const size_t terms = block_size(jobs->terms, block_terms_max(), 32);
+    const size_t terms = even_block(jobs->terms, block_terms_max(), 32);
     struct block b = {.rows = rows};
 
     for (size_t t = 0; t < jobs->terms; t += terms) {
@@ -114,7 +108,7 @@ static void multiply_rows(const struct rows *jobs, size_t count, struct range ro
 
 void rounded_rows(const struct rows *jobs, size_t count)
 {
-    const size_t rows = block_size(jobs->rows, BLOCK_ROWS, 12);
+    const size_t rows = even_block(jobs->rows, BLOCK_ROWS, 12);
     size_t cols = 0;
 
     assert(jobs->terms > 0);
@@ -184,7 +178,7 @@ static void add_runs(const struct dots *job, bool resumes)
 /* Long runs are cut, and short ones go together. */
 static void sum_block(const struct dots *job)
 {
-    const size_t len = block_size(job->len, block_terms_max(), 32);
+    const size_t len = even_block(job->len, block_terms_max(), 32);
     const size_t runs =
         len < job->len ? 1 : BLOCK_WORDS / rounding_words(rounding_best(), job->len);
     struct dots part = *job;
@@ -202,17 +196,5 @@ static void sum_block(const struct dots *job)
 
 void rounded_dots(const struct dots *job)
 {
-    const size_t rows = block_size(job->rows, BLOCK_ROWS, 12);
-    struct dots block = *job;
-
-    for (size_t i = 0; i < job->rows; i += rows) {
-        for (size_t col = 0; col < job->cols; col += BLOCK_COLS) {
-            block.rows = size_min(job->rows - i, rows);
-            block.cols = size_min(job->cols - col, BLOCK_COLS);
-            block.a = job->a + i * job->a_row;
-            block.at = job->at + col;
-            block.y = job->y + i * job->y_row + col;
-            sum_block(&block);
-        }
-    }
+    dots_in_blocks(job, even_block(job->rows, BLOCK_ROWS, 12), BLOCK_COLS, sum_block);
 }

@@ -222,18 +222,12 @@ static void add_terms(const struct block *b, struct terms terms, size_t done)
     }
 }
 
-/* The size of equal blocks of at most `most`. */
-static size_t even_block(size_t count, size_t most)
-{
-    return div_ceil(count, div_ceil(count, most));
-}
-
 static void multiply_block(const struct block *b)
 {
     const struct correlation *c = b->c;
     const size_t area = c->axis[0].taps * c->axis[1].taps;
     const size_t taps = c->rows_first ? c->axis[1].taps : area; /* that follow each other */
-    const size_t channels = even_block(c->in, BLOCK_TERMS / taps);
+    const size_t channels = even_block(c->in, BLOCK_TERMS / taps, 1);
 
     for (size_t tap = 0; tap < area; tap += taps) {
         for (size_t i = 0; i < c->in; i += channels) {
@@ -248,7 +242,7 @@ void unfold_correlate(const struct correlation *c, const struct patch *patch)
 {
     const size_t row = c->axis[1].outputs * c->image.count;
     const size_t cols = (patch->rows.end - patch->rows.first) * row;
-    const size_t block_cols = even_block(div_ceil(cols, ROWS_PANEL), BLOCK_PANELS) * ROWS_PANEL;
+    const size_t block_cols = even_block(cols, BLOCK_PANELS * ROWS_PANEL, ROWS_PANEL);
     const struct range channels = patch->channels;
     struct block b;
 
