@@ -54,6 +54,12 @@ HOT void around_exp(const struct job *job, strip_fn *before, strip_fn *after)
     }
 }
 
+/* With many classes, a matrix is not in the cache. */
+INLINE void prefetch_next_chunk(struct strip s, const float *matrix, size_t row)
+{
+    prefetch((uintptr_t)matrix + (row * s.stride + s.sample + CHUNK_FLOATS) * sizeof(float));
+}
+
 /* ---------- classes ---------- */
 
 INLINE vec_mask classes_at(struct strip s, size_t row)
@@ -86,6 +92,7 @@ HOT void take_largest(const void *arg, struct strip s)
     EACH_ROW (s) {
         const vec value = strip_load(s, job->o.output, row);
 
+        prefetch_next_chunk(s, job->o.output, row);
         at = (vec_mask)vec_select(value > best, (vec)classes_at(s, row), (vec)at);
         best = vec_max(value, best);
     }
@@ -250,6 +257,8 @@ HOT void shift_and_match(const void *arg, struct strip s)
         const vec shifted = strip_load(s, job->o.output, row) - largest;
         const vec target = target_at(&targets, s, row);
 
+        prefetch_next_chunk(s, job->o.output, row);
+        prefetch_next_chunk(s, job->o.result, row);
         strip_store(s, job->o.result, row, shifted);
         wide_add(s, &matches, target * shifted);
         if (targets.weights != NULL)
@@ -276,6 +285,7 @@ HOT void subtract_targets(const void *arg, struct strip s)
     const vec scale = strip_of_samples(s, job->samples->floats);
 
     EACH_ROW (s) {
+        prefetch_next_chunk(s, job->o.result, row);
         strip_store(s, job->o.result, row,
                     strip_load(s, job->o.result, row) * scale - target_at(&targets, s, row));
     }

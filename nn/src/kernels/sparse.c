@@ -227,12 +227,22 @@ static __attribute__((noinline)) void whole_tile(const struct sparse_rows *job, 
     }
 }
 
+/* The next product's `a` usually follows this one.  Each row of tiles fetches its share. */
+INLINE void prefetch_next_a(const struct sparse_rows *job, size_t idx)
+{
+    const uintptr_t share = (uintptr_t)job->a + (job->rows + idx) * job->terms * sizeof(float);
+
+    for (size_t k = 0; k < TILE_ROWS * job->terms; k += LANES)
+        prefetch(share + k * sizeof(float));
+}
+
 static void whole_rows(const struct sparse_rows *job, enum origin origin)
 {
     size_t idx = 0;
 
     for (; origin != FROM_START && idx + TILE_ROWS <= job->rows; idx += TILE_ROWS) {
         EACH_ROW_OF_TILE prefetch_ahead(job, idx + i);
+        prefetch_next_a(job, idx);
         for (size_t col = 0; col < COLS; col += TILE_WIDE * VEC)
             whole_tile(job, idx, col);
     }

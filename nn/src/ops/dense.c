@@ -365,12 +365,17 @@ static bool product_is_finite(const struct node *node, const float *factors, siz
     return true;
 }
 
-/* Marks the zeros of dy.  Are there enough of them? */
+/* Marks the zeros of dy.  Are there enough of them?  Some rows from the middle show whether the
+ * rest is worth reading. */
 static bool should_skip(const struct op_pass *pass, uint64_t *masks)
 {
     const size_t units = pass->node->layer.units, operands = units * pass->count;
+    const size_t probed = size_min(units, SPARSE_TERMS);
+    const struct marks middle = {masks, pass->dy + (units - probed) / 2 * pass->count, probed,
+                                 pass->count};
 
-    if (shape_size(pass->node->in) < sparse_best()->cols)
+    if (shape_size(pass->node->in) < sparse_best()->cols ||
+        sparse_best()->mark_rows(&middle) > probed * pass->count * 3 / 4)
         return false;
     const size_t nonzeros =
         sparse_best()->mark_rows(&(struct marks){masks, pass->dy, units, pass->count});
