@@ -45,6 +45,25 @@ static struct nn_schema *fit(const char *text, struct nn_robust robust)
     return schema;
 }
 
+/* Predictions encode by rows, which must give the bits of the packed samples. */
+static void expect_same_by_rows(const struct nn_dataset *packed, const struct nn_schema *schema,
+                                struct nn_contents contents, const struct nn_data_options *options)
+{
+    const size_t count = (size_t)nn_dataset_count(packed), inputs = nn_dataset_inputs(packed);
+    float *rows = nn_floats(count * inputs), x[INPUTS_MAX];
+    struct nn_data data;
+
+    contents.is_read_by_rows = true;
+    ck_assert_int_eq(nn_data_parse(&data, schema, &contents, options, NULL, &error), NN_OK);
+    ck_assert_ptr_eq(nn_dataset_rows(data.samples, &unchanged, 0, count, rows), rows);
+    for (uint64_t id = 0; id < count; id++) {
+        ck_assert_int_eq(nn_dataset_gather(packed, &unchanged, &id, 1, x, NULL), NN_OK);
+        ck_assert_mem_eq(rows + id * inputs, x, inputs * sizeof *x);
+    }
+    nn_data_free(&data);
+    nn_floats_free(rows);
+}
+
 /* The inputs of the first row. */
 static void encode(const struct nn_schema *schema, const char *text, float *x, size_t count)
 {
@@ -58,6 +77,7 @@ static void encode(const struct nn_schema *schema, const char *text, float *x, s
     ck_assert_msg(nn_data_parse(&data, schema, &contents, &options, &notes, &error) == NN_OK, "%s",
                   error.text);
     ck_assert_int_eq(nn_dataset_gather(data.samples, &unchanged, &id, 1, x, NULL), NN_OK);
+    expect_same_by_rows(data.samples, schema, contents, &options);
     nn_data_free(&data);
 }
 
@@ -119,6 +139,48 @@ START_TEST(robust__numbers_are_scaled_binned_and_limited)
     ck_assert(has_note("'a' has 1 value far outside its training range (0 to 10), such as 100"));
     EXPECT(schema, "a\n1e30\n", 3 + log(13 / scale - 2), 1, 1, 0);
     nn_schema_free(schema);
+}
+END_TEST
+
+/* 70 columns of numbers with gaps and long tails, and a category.  Some have only a few values,
+ * which then lie on their knots.  free() it. */
+static char *wide_table(uint64_t seed)
+{
+    enum { COLUMNS = 70, ROWS = 100, LEVELS = 1000, CELL_BYTES = 16 };
+    char *text = malloc((size_t)(ROWS + 1) * (COLUMNS + 2) * CELL_BYTES), *at = text;
+
+    ck_assert_ptr_nonnull(text);
+    for (int i = 0; i < COLUMNS; i++)
+        at += sprintf(at, "c%d,", i);
+    at += sprintf(at, "kind,y\n");
+    for (uint64_t row = 0; row < ROWS; row++) {
+        for (uint64_t i = 0; i < COLUMNS; i++) {
+            const int level = (int)nn_order(seed, i, LEVELS, row) - LEVELS / 2;
+            const double value = i % 4 == 0 ? level % 3 : level * abs(level) / 7000.0;
+
+            at += level % 50 == 0 ? sprintf(at, ",") : sprintf(at, "%g,", value);
+        }
+        at += sprintf(at, "%c,%d\n", (char)('p' + row % 3), (int)row);
+    }
+    return text;
+}
+
+START_TEST(robust__a_wide_table_has_the_same_inputs_by_rows)
+{
+    char *training = wide_table(1), *later = wide_table(2);
+    float x[INPUTS_MAX];
+
+    for (uint32_t bins = 4; bins <= NN_BINS_MAX; bins *= 4) {
+        struct nn_schema *schema =
+            fit(training, (struct nn_robust){.binned = "c0\nc1\nc2\nc63\nc64\nc69",
+                                             .bins = bins,
+                                             .mark_missing = "c1\nc5"});
+
+        encode(schema, later, x, 70 + 6 * bins + 2 + 3);
+        nn_schema_free(schema);
+    }
+    free(training);
+    free(later);
 }
 END_TEST
 
@@ -547,6 +609,7 @@ END_TEST
 int main(void)
 {
     const TTest *const tests[] = {robust__numbers_are_scaled_binned_and_limited,
+                                  robust__a_wide_table_has_the_same_inputs_by_rows,
                                   robust__constant_columns_have_no_effect,
                                   robust__logarithms_are_undone_and_never_negative,
                                   robust__frequent_categories_and_words_get_inputs,

@@ -79,7 +79,7 @@ void nn_schema_set_bytes(struct nn_schema *schema, bool bytes)
     schema->bytes = bytes;
 }
 
-static size_t robust_width(const struct schema_column *column)
+size_t nn_schema_robust_width(const struct schema_column *column)
 {
     const size_t names = column->categories.count;
 
@@ -94,7 +94,7 @@ size_t nn_schema_table_inputs(const struct nn_schema *schema)
     size_t inputs = 0;
 
     for (size_t i = 0; i < schema->names.count; i++)
-        inputs += (schema->is_robust ? robust_width : schema_width)(&schema->columns[i]);
+        inputs += (schema->is_robust ? nn_schema_robust_width : schema_width)(&schema->columns[i]);
     return inputs;
 }
 

@@ -105,6 +105,9 @@ static inline bool schema_is_numeric(const struct schema_column *column)
     return column->role == ROLE_NUMBER || column->role == ROLE_DATE;
 }
 
+/* The inputs that a column takes with the robust encoding. */
+size_t nn_schema_robust_width(const struct schema_column *column);
+
 /* The inputs that the columns of a table take. */
 size_t nn_schema_table_inputs(const struct nn_schema *schema);
 

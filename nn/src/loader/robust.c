@@ -381,59 +381,32 @@ int nn_robust_encode(const struct load *load, struct nn_dataset *data)
     return err;
 }
 
-/* One field of a few samples, which stay in the first cache from one field to the next. */
-enum { TILE_ROWS = 16 };
+/* ---------- encoding by rows ---------- */
 
-struct tile_column {
-    float values[TILE_ROWS];
-    size_t count;
-    float *to;          /* the field's first input in the first sample */
-    size_t width, left; /* inputs of a sample, and those from `to` on */
+enum { WINDOW_FIELDS = 64, LANES = 4 };
+
+typedef float float_lanes __attribute__((vector_size(LANES * sizeof(float))));
+typedef int32_t int_lanes __attribute__((vector_size(LANES * sizeof(int32_t))));
+
+/* Fields that lie side by side in a sample, with their statistics arranged so that vectors run
+ * along them.  A value is *ordinary* if it is a number that needs neither a limit nor compression.
+ * Lanes after the last field, and those of other roles, have a range that holds no value. */
+struct window {
+    const struct field *fields;       /* (count) */
+    size_t count, lanes;              /* the second is rounded up to whole vectors */
+    size_t starts[WINDOW_FIELDS + 1]; /* of each field's inputs in a sample, and their end */
+    float low[WINDOW_FIELDS], high[WINDOW_FIELDS];
+    double mean[WINDOW_FIELDS], deviation[WINDOW_FIELDS];
+    size_t knot_rows;
+    float knots[NN_BINS_MAX][WINDOW_FIELDS]; /* without the first of each field; then infinity */
 };
 
-/* bins_below for a whole tile.  A float is at least a knot if it is at least the next float. */
-static void count_bins_below(const struct schema_column *column, const float values[TILE_ROWS],
-                             int32_t below[TILE_ROWS])
+/* A float is at least `bound` exactly if it is at least the result. */
+static float float_at_least(double bound)
 {
-    memset(below, 0, TILE_ROWS * sizeof *below);
-    for (size_t i = 1; i < column->knot_count; i++) {
-        const float nearest = (float)column->knots[i];
-        const float knot =
-            (double)nearest < column->knots[i] ? nextafterf(nearest, INFINITY) : nearest;
+    const float nearest = (float)bound;
 
-#pragma GCC unroll 4 /* if it is unrolled fully first, it is not vectorized */
-        for (size_t row = 0; row < TILE_ROWS; row++)
-            below[row] += values[row] >= knot;
-    }
-}
-
-/* put_number for values that need neither a limit nor compression.  The loops over the values are
- * vectorized.  false: a value does, and nothing was written. */
-static bool put_ordinary_numbers(const struct field *field, const struct tile_column *tile)
-{
-    const struct schema_column *column = field->column;
-    const struct moments moments = *field->moments;
-    double z[TILE_ROWS];
-    int32_t below[TILE_ROWS];
-    int ordinary = 0;
-
-    for (size_t row = 0; row < TILE_ROWS; row++)
-        z[row] = ((double)tile->values[row] - moments.mean) / moments.deviation;
-    for (size_t row = 0; row < tile->count; row++)
-        ordinary += ((double)tile->values[row] >= column->low) &
-                    ((double)tile->values[row] <= column->high) & (fabs(z[row]) <= LINEAR_SCALES);
-    if ((size_t)ordinary < tile->count)
-        return false;
-    for (size_t row = 0; row < tile->count; row++)
-        tile->to[row * tile->width] = (float)z[row] + 0.0f;
-    count_bins_below(column, tile->values, below);
-    for (size_t row = 0; column->bins > 0 && row < tile->count; row++) {
-        float *to = tile->to + row * tile->width;
-
-        put_bins(&(struct packer){.values = to + 1, .end = to + tile->left}, column,
-                 (double)tile->values[row], (size_t)below[row]);
-    }
-    return true;
+    return (double)nearest < bound ? nextafterf(nearest, INFINITY) : nearest;
 }
 
 static bool is_scaled_number(const struct field *field)
@@ -444,45 +417,129 @@ static bool is_scaled_number(const struct field *field)
            field->moments->deviation > 0 && !column->has_calendar && !column->has_clock;
 }
 
-/* It goes field by field, so that the place of a value does not depend on the value before it, and
- * the CPU can work on several at once.  Inlining everything keeps the packer in registers. */
-__attribute__((flatten)) static void encode_tile(const struct nn_dataset *data, uint64_t first,
-                                                 size_t count, float *out)
+/* `field` is NULL unless it is a scaled number. */
+static void set_lane(struct window *window, size_t lane, const struct field *field)
 {
-    const struct layout *layout = &data->unencoded;
-    const float *samples = dataset_floats(data) + first * data->inputs;
-    const size_t width = data->expanded;
-    size_t done = 0; /* inputs of each sample */
+    const size_t knot_count = field ? field->column->knot_count : 0;
 
-    memset(out, 0, count * width * sizeof *out);
-    for (const struct field *field = layout->fields; field < layout->fields + layout->count;
-         field++) {
-        const size_t start = done;
-        struct tile_column tile = {
-            .count = count, .to = out + start, .width = width, .left = width - start};
+    window->low[lane] = field ? float_at_least(field->column->low) : INFINITY;
+    window->high[lane] = field ? -float_at_least(-field->column->high) : -INFINITY;
+    window->mean[lane] = field ? field->moments->mean : 0;
+    window->deviation[lane] = field ? field->moments->deviation : 1;
+    for (size_t i = 1; i <= window->knot_rows; i++) {
+        window->knots[i - 1][lane] =
+            i < knot_count ? float_at_least(field->column->knots[i]) : INFINITY;
+    }
+}
 
-        for (size_t row = 0; row < count; row++)
-            tile.values[row] = samples[row * data->inputs + field->at];
-        if (count > 1 && is_scaled_number(field) && put_ordinary_numbers(field, &tile)) {
-            done += 1 + field->column->bins + field->column->mark_missing;
-            continue;
+/* Takes the fields from `first` on, whose inputs begin at `start`. */
+static void set_window(struct window *window, const struct layout *layout, size_t first,
+                       size_t start)
+{
+    const struct field *fields = layout->fields + first;
+    size_t count = 0;
+
+    window->knot_rows = 0;
+    window->starts[0] = start;
+    while (count < WINDOW_FIELDS && first + count < layout->count &&
+           fields[count].at == fields[0].at + count) {
+        const struct schema_column *column = fields[count].column;
+
+        if (column->bins > window->knot_rows)
+            window->knot_rows = column->bins;
+        window->starts[count + 1] = window->starts[count] + nn_schema_robust_width(column);
+        count++;
+    }
+    window->fields = fields;
+    window->count = count;
+    window->lanes = (count + LANES - 1) / LANES * LANES;
+    for (size_t i = 0; i < window->lanes; i++)
+        set_lane(window, i, i < count && is_scaled_number(&fields[i]) ? &fields[i] : NULL);
+}
+
+/* The fields of one sample in a window. */
+struct window_row {
+    float values[WINDOW_FIELDS];  /* NaN unless it is ordinary */
+    float inputs[WINDOW_FIELDS];  /* what `scaled` gives for the ordinary values */
+    int32_t below[WINDOW_FIELDS]; /* what bins_below gives for them */
+};
+
+/* The compiler vectorizes this. */
+static void scale_ordinary(const struct window *window, const float *fields,
+                           struct window_row *restrict row)
+{
+    for (size_t i = 0; i < window->count; i++) {
+        const float value = fields[i];
+        const float z = (float)(((double)value - window->mean[i]) / window->deviation[i]);
+        /* The limit is excluded, because rounding may have brought a larger z down to it. */
+        const bool is_ordinary =
+            (value >= window->low[i]) & (value <= window->high[i]) & (fabsf(z) < LINEAR_SCALES);
+
+        row->values[i] = is_ordinary ? value : NAN;
+        row->inputs[i] = z + 0.0f; /* a sample has no -0 */
+    }
+}
+
+static void count_bins_below(const struct window *window, struct window_row *row)
+{
+    for (size_t i = 0; i < window->lanes; i += LANES) {
+        float_lanes values, knots;
+        int_lanes below = {0};
+
+        memcpy(&values, row->values + i, sizeof values);
+        for (size_t k = 0; k < window->knot_rows; k++) {
+            memcpy(&knots, &window->knots[k][i], sizeof knots);
+            below -= values >= knots; /* true is -1 */
         }
-        const struct plain_range range = plain_range_of(field);
+        memcpy(row->below + i, &below, sizeof below);
+    }
+}
 
-        for (size_t row = 0; row < count; row++) {
-            float *sample = out + row * width;
-            struct packer packer = {.values = sample + start, .end = sample + width};
+/* Writes the window's part of `count` samples into `out`, which is zeroed.  Inlining everything
+ * keeps the packers in registers. */
+__attribute__((flatten)) static void encode_window(const struct nn_dataset *data,
+                                                   const struct window *window,
+                                                   const float *samples, size_t count, float *out)
+{
+    const bool has_bins = window->knot_rows > 0;
+    struct window_row row = {.values = {0}};
 
-            put_any(&packer, layout, field, &range, samples + row * data->inputs + field->at);
-            done = (size_t)(packer.values - sample);
+    for (size_t idx = 0; idx < count; idx++) {
+        const float *fields = samples + idx * data->inputs + window->fields[0].at;
+        float *sample = out + idx * data->expanded, *end = sample + data->expanded;
+
+        scale_ordinary(window, fields, &row);
+        if (has_bins)
+            count_bins_below(window, &row);
+        for (size_t i = 0; i < window->count; i++) {
+            float *to = sample + window->starts[i];
+
+            if (isnan(row.values[i])) {
+                put_field(&(struct packer){.values = to, .end = end}, &data->unencoded,
+                          &window->fields[i], fields + i);
+                continue;
+            }
+            *to = row.inputs[i];
+            if (has_bins) {
+                put_bins(&(struct packer){.values = to + 1, .end = end}, window->fields[i].column,
+                         (double)row.values[i], (size_t)row.below[i]);
+            }
         }
     }
-    assert(count == 0 || done == width);
 }
 
 void nn_robust_encode_rows(const struct nn_dataset *data, uint64_t first, size_t count, float *out)
 {
-    for (size_t done = 0; done < count; done += TILE_ROWS)
-        encode_tile(data, first + done, count - done < TILE_ROWS ? count - done : TILE_ROWS,
-                    out + done * data->expanded);
+    const float *samples = dataset_floats(data) + first * data->inputs;
+    struct window window;
+    size_t done = 0; /* inputs of each sample */
+
+    memset(out, 0, count * data->expanded * sizeof *out);
+    for (size_t i = 0; i < data->unencoded.count; i += window.count) {
+        set_window(&window, &data->unencoded, i, done);
+        done = window.starts[window.count];
+        assert(done <= data->expanded);
+        encode_window(data, &window, samples, count, out);
+    }
+    assert(done == data->expanded);
 }

@@ -431,13 +431,14 @@ static size_t take_short_numbers(struct frame *frame, struct pass *pass,
 static size_t take_numbers(const struct frame *frame, const struct record *record, size_t idx,
                            float *row)
 {
-    const struct numbers *numbers = &frame->origin.numbers;
+    const struct numbers numbers = frame->origin.numbers; /* a copy stays in registers */
+    const size_t source_row = row_of(record);
 
     for (; idx < frame->width && frame->is_direct[idx]; idx++) {
-        const double value = numbers_at(numbers, row_of(record), idx);
+        const double value = numbers_at(&numbers, source_row, idx);
 
         row[idx] = (float)value;
-        if (!isfinite(row[idx]) || numbers_may_be_marker(numbers, value))
+        if (!isfinite(row[idx]) || numbers_may_be_marker(&numbers, value))
             break;
     }
     return idx;
