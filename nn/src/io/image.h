@@ -40,6 +40,9 @@ struct image_request {
  * absence is not taken for a bad file that may be skipped. */
 int nn_image_check_support(const char *path, struct nn_error *error);
 
+/* Whether the file's format has neither transparency nor deep samples, so that its traits are 0. */
+bool nn_image_lacks_traits(const uint8_t *bytes, size_t len);
+
 /* The format is detected from the bytes.  Takes the first frame or page of several. */
 int nn_image_decode(struct image *out, const struct image_request *request);
 void nn_image_close(struct image *image);

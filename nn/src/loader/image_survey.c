@@ -27,8 +27,10 @@ static void add_traits(struct image_survey *survey, const struct image_traits *t
     survey->high = is_first ? (double)traits->high : fmax(survey->high, (double)traits->high);
 }
 
-/* Decodes the first image that can be read in part `idx` of `parts` of the list. */
-static bool open_part(struct image *image, const struct image_list *list, size_t idx, size_t parts)
+/* Decodes the first image that can be read in part `idx` of `parts` of the list.  With
+ * `only_traits`, the image may be all 0. */
+static bool open_part(struct image *image, const struct image_list *list, size_t idx, size_t parts,
+                      bool only_traits)
 {
     const size_t total = list->files.count;
     char path[IMAGE_PATH_MAX];
@@ -44,7 +46,10 @@ static bool open_part(struct image *image, const struct image_list *list, size_t
                                               .pixels = {.scales_jpeg = true},
                                               .wanted = {3, CHOSEN_SIDE_MAX, CHOSEN_SIDE_MAX},
                                               .pixels_max = NN_PIXELS_MAX};
-        const int err = nn_image_decode(image, &request);
+        const bool is_known = only_traits && nn_image_lacks_traits(file.at, file.len);
+
+        *image = (struct image){.pixels = NULL};
+        const int err = is_known ? NN_OK : nn_image_decode(image, &request);
         file_unload(&file);
         if (!err)
             return true;
@@ -67,7 +72,7 @@ struct nn_shape nn_image_survey_shape(const struct image_list *list)
     struct image image;
 
     for (size_t i = 0; i < count; i++) {
-        if (!open_part(&image, list, i, count))
+        if (!open_part(&image, list, i, count, false))
             continue;
         decoded++;
         height += image.file_height / (double)count;
@@ -94,7 +99,7 @@ static struct image_survey survey_parts(const struct image_list *list, size_t pa
     for (size_t i = 0; i <= parts; i++) {
         if (options->on_progress && parts > PROBED_IMAGES)
             options->on_progress(i, parts, options->arg);
-        if (i < parts && open_part(&image, list, i, parts)) {
+        if (i < parts && open_part(&image, list, i, parts, true)) {
             add_traits(&survey, &image.traits);
             nn_image_close(&image);
         }
