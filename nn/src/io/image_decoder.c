@@ -11,8 +11,8 @@ enum {
     SIDE_MAX = 1000000 /* libpng's limit; resizing sums a whole row for each row of its output */
 };
 
-/* For a pixel: itself, and a decoder's whole copy with four channels of 16 bits. */
-enum { DECODING_BYTES_EACH = IMAGE_PIXEL + 8 };
+/* For a pixel in a decoder's whole copy, which has four channels of 16 bits at most. */
+enum { COPY_BYTES_EACH = 8 };
 
 static bool may_allocate(const struct image_request *request, size_t len)
 {
@@ -28,14 +28,9 @@ int nn_image_check_support(const char *path, struct nn_error *error)
     return NN_OK;
 }
 
-int nn_image_allocate(struct image *image, const struct image_request *request, uint32_t height,
-                      uint32_t width)
-{
-    return nn_image_allocate_scaled(image, request, height, width, 1);
-}
-
-int nn_image_allocate_scaled(struct image *image, const struct image_request *request,
-                             uint32_t height, uint32_t width, uint32_t divisor)
+/* Checks the size and reserves the memory, but leaves the pixels to the caller. */
+static int lay_out(struct image *image, const struct image_request *request, uint32_t height,
+                   uint32_t width, uint32_t divisor, size_t decoder_len)
 {
     const uint64_t pixels = (uint64_t)height * width;
 
@@ -45,22 +40,45 @@ int nn_image_allocate_scaled(struct image *image, const struct image_request *re
                   request->pixels_max);
         return NN_EFORMAT;
     }
-    if (!may_allocate(request, pixels * DECODING_BYTES_EACH))
-        return file_no_memory(request->error, request->path);
     if (height > SIDE_MAX || width > SIDE_MAX) {
         file_fail(request->error, NN_EFORMAT, request->path,
                   "has %u x %u pixels; the limit is %d a side", width, height, SIDE_MAX);
         return NN_EFORMAT;
     }
     const uint32_t rows = (height - 1) / divisor + 1, columns = (width - 1) / divisor + 1;
-    *image = (struct image){.pixels = calloc((size_t)rows * columns, IMAGE_PIXEL),
-                            .height = rows,
+
+    if (!may_allocate(request, (size_t)rows * columns * IMAGE_PIXEL + decoder_len))
+        return file_no_memory(request->error, request->path);
+    *image = (struct image){.height = rows,
                             .width = columns,
                             .file_height = height,
                             .file_width = width,
                             .divisor = divisor,
                             .down = (ptrdiff_t)columns * IMAGE_PIXEL,
                             .right = IMAGE_PIXEL};
+    return NN_OK;
+}
+
+int nn_image_allocate(struct image *image, const struct image_request *request, uint32_t height,
+                      uint32_t width)
+{
+    const int err =
+        lay_out(image, request, height, width, 1, (uint64_t)height * width * COPY_BYTES_EACH);
+
+    if (err)
+        return err;
+    image->pixels = calloc(image->height, (size_t)image->down);
+    return image->pixels ? NN_OK : file_no_memory(request->error, request->path);
+}
+
+int nn_image_allocate_scaled(struct image *image, const struct image_request *request,
+                             uint32_t height, uint32_t width, uint32_t divisor, size_t decoder_len)
+{
+    const int err = lay_out(image, request, height, width, divisor, decoder_len);
+
+    if (err)
+        return err;
+    image->pixels = malloc(image->height * (size_t)image->down);
     return image->pixels ? NN_OK : file_no_memory(request->error, request->path);
 }
 

@@ -20,9 +20,11 @@ int nn_tiff_decode(struct image *image, const struct image_request *request);
 int nn_image_allocate(struct image *image, const struct image_request *request, uint32_t height,
                       uint32_t width);
 
-/* The same with one pixel for each square of `divisor` by `divisor`, and for parts of those. */
+/* The same with one pixel for each square of `divisor` by `divisor`, and for parts of those.
+ * The pixels are not zeroed.  `decoder_len` is the most bytes that the decoder will take beside the
+ * pixels. */
 int nn_image_allocate_scaled(struct image *image, const struct image_request *request,
-                             uint32_t height, uint32_t width, uint32_t divisor);
+                             uint32_t height, uint32_t width, uint32_t divisor, size_t decoder_len);
 
 /* Reduces samples of more than 8 bits, and records their range. */
 struct image_levels {

@@ -19,6 +19,12 @@ enum {
     UNTURNED_MAX = 4  /* higher orientations exchange height and width */
 };
 
+/* What libjpeg allocates for any file. */
+enum {
+    TABLES_LEN = 128 << 10,
+    BUFFERED_ROWS = 48 /* of a component: four rows of blocks, and those for upsampling */
+};
+
 struct reader {
     const struct image_request *request;
     struct jpeg_decompress_struct jpeg;
@@ -74,6 +80,25 @@ static uint32_t choose_divisor(const struct reader *reader, unsigned orientation
     return divisor;
 }
 
+/* A file with several scans, such as a progressive one, is kept whole as coefficients, however
+ * small the output is.  The blocks of a component are padded to its sampling factors. */
+static size_t decoder_len(struct jpeg_decompress_struct *jpeg)
+{
+    const size_t row_len = jpeg->image_width / jpeg->scale_denom + MAX_SAMP_FACTOR * DCTSIZE;
+    size_t len = TABLES_LEN;
+
+    for (int i = 0; i < jpeg->num_components; i++) {
+        const jpeg_component_info *component = &jpeg->comp_info[i];
+        const size_t rows = (size_t)component->height_in_blocks + MAX_SAMP_FACTOR;
+        const size_t columns = (size_t)component->width_in_blocks + MAX_SAMP_FACTOR;
+
+        len += BUFFERED_ROWS * row_len;
+        if (jpeg_has_multiple_scans(jpeg))
+            len += rows * columns * sizeof(JBLOCK);
+    }
+    return len;
+}
+
 /* May jump out of libjpeg to read_guarded. */
 static int read_pixels(struct image *image, struct reader *reader)
 {
@@ -88,7 +113,7 @@ static int read_pixels(struct image *image, struct reader *reader)
     jpeg->scale_num = 1;
     jpeg->scale_denom = choose_divisor(reader, orientation);
     const int err = nn_image_allocate_scaled(image, request, jpeg->image_height, jpeg->image_width,
-                                             jpeg->scale_denom);
+                                             jpeg->scale_denom, decoder_len(jpeg));
     if (err)
         return err;
     const bool cmyk = jpeg->out_color_space == JCS_CMYK; /* stored inverted */
