@@ -5,10 +5,13 @@
 files in a mount namespace, and nothing enforces them.
 """
 
+import contextlib
 import http.client
+import io
 import json
 import platform
 import re
+import socket
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -16,6 +19,7 @@ from pathlib import Path
 import numpy as np
 from machines import MIB, RANDOM, build_library, skip
 from matrix_files import Files
+from PIL import Image
 
 from gradwire import COORDINATOR, NODE, Place, finish, free_port, main, one_line, wait_for, wait_until
 
@@ -165,6 +169,13 @@ def refused_node() -> None:
         finish(service)
 
 
+def memory_max(place: Place, mib: int) -> tuple[str, ...]:
+    (place.path / "cgroup/memory").mkdir(parents=True, exist_ok=True)
+    for file in "memory.max", "memory.limit_in_bytes", "memory/memory.max", "memory/memory.limit_in_bytes":
+        (place.path / "cgroup" / file).write_text(f"{mib * MIB}\n")
+    return mounted(place, {"/sys/fs/cgroup": "cgroup"})
+
+
 def post(address: str, path: str, samples: np.ndarray | None = None) -> tuple[int, dict]:
     body, headers = b"", {}
     if samples is not None:
@@ -194,20 +205,14 @@ def served_models() -> None:
             expected[name] = np.load(place.path / "p.npy")[:, 1:]
             words += ["--model", f"{name}={name}"]
 
-        def start(mib: int) -> subprocess.Popen[bytes]:
-            (place.path / "cgroup/memory").mkdir(parents=True, exist_ok=True)
-            for file in "memory.max", "memory.limit_in_bytes", "memory/memory.max", "memory/memory.limit_in_bytes":
-                (place.path / "cgroup" / file).write_text(f"{mib * MIB}\n")
-            return place.start(*mounted(place, {"/sys/fs/cgroup": "cgroup"}), COORDINATOR, *words)
-
         def check(name: str, copies: int = 1) -> None:
             status, answer = post(address, f"/v2/models/{name}/infer", np.concatenate([samples[name]] * copies))
             assert status == 200, answer
             scores = np.array(answer["outputs"][1]["data"], "f4").reshape(-1, 2)
             assert np.array_equal(scores, np.concatenate([expected[name]] * copies))
 
-        assert "model wide: not enough memory" in finish(start(64), 3)[1]
-        service = start(160)
+        assert "model wide: not enough memory" in finish(place.start(*memory_max(place, 64), COORDINATOR, *words), 3)[1]
+        service = place.start(*memory_max(place, 160), COORDINATOR, *words)
         address = wait_for(service, r"serving at http://(\S+)/v2")[1]
         list(clients.map(check, ["wide"] * 8))
         check("thin", 1000)
@@ -222,6 +227,78 @@ def served_models() -> None:
         assert status_mib(service, "VmHWM") < 160
 
 
+class PhotoService:
+    """A model of images on a server with the smallest budget, 16 MiB. That leaves about 13 MiB for requests."""
+
+    INFER, LOAD = "/v2/models/m/infer", "/v2/repository/models/m/load"
+
+    def __init__(self, place: Files) -> None:
+        for i in range(4):
+            folder = place.path / "photos" / "ab"[i % 2]
+            folder.mkdir(parents=True, exist_ok=True)
+            Image.fromarray(RANDOM.integers(0, 256, (16, 16, 3), "u1")).save(folder / f"{i}.png")
+        model = {"input": [3, 16, 16], "layers": [{"dense": 256}, "relu", {"dense": 2}], "loss": "cross_entropy"}
+        data, train = {"train": {"folder": "photos"}}, {"batch": 4, "optimizer": {"lr": 1e-4}}
+        (place.path / "model.json").write_text(json.dumps({"model": model, "data": data, "train": train}))
+        finish(place.coordinator("train", "model.json", "--out", "m", "--standalone", 0, "--threads", 1))
+        words = ("serve", "--http", ":0", "--standalone", 0, "--threads", 1, "--model", "m=m")
+        self.process = place.start(*memory_max(place, 48), COORDINATOR, *words)
+        self.address = wait_for(self.process, r"serving at http://(\S+)/v2")[1]
+
+    def request(self, path: str, body: bytes | None = None) -> tuple[http.client.HTTPResponse, str]:
+        with contextlib.closing(http.client.HTTPConnection(self.address, timeout=100)) as connection:
+            connection.request("GET" if body is None else "POST", path, body)
+            response = connection.getresponse()
+            return response, response.read().decode()
+
+    def expect(self, path: str, body: bytes | None, status: int, part: str = "") -> http.client.HTTPResponse:
+        response, text = self.request(path, body)
+        assert response.status == status and part in text, (response.status, text)
+        return response
+
+
+def gray_jpeg(width: int, height: int, **options: bool) -> bytes:
+    out = io.BytesIO()
+    Image.linear_gradient("L").resize((width, height), Image.NEAREST).save(out, "jpeg", **options)
+    return out.getvalue()
+
+
+def served_photos() -> None:
+    """A JPEG file needs memory for its reduced size, and a progressive one also 2 bytes for each full-size value."""
+    with Files() as place:
+        service = PhotoService(place)
+        service.expect(service.INFER, gray_jpeg(4000, 3000), 200)
+        before_mib = status_mib(service.process, "VmHWM")
+        service.expect(service.INFER, gray_jpeg(2000, 1500, progressive=True), 200)
+        service.expect(service.INFER, gray_jpeg(4000, 3000, progressive=True), 413, "more memory")
+        assert status_mib(service.process, "VmHWM") < before_mib + 13
+
+
+def has_unread_bytes(client: socket.socket) -> bool:
+    """Whether either end of its connection has any in a queue."""
+    ports = {client.getsockname()[1], client.getpeername()[1]}
+    rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
+    queues = [row[4] for row in rows if {int(end.partition(":")[2], 16) for end in row[1:3]} == ports]
+    return queues != ["00000000:00000000"] * 2
+
+
+def crowded_server() -> None:
+    """While an unfinished upload holds the memory, large requests and reloads are refused, and small ones answered."""
+    small, large = gray_jpeg(64, 64), gray_jpeg(2000, 1500, progressive=True)
+    with Files() as place:
+        service = PhotoService(place)
+        with contextlib.closing(http.client.HTTPConnection(service.address, timeout=100)) as upload:
+            upload.request("POST", service.INFER, bytes(17 * MIB // 2), {"Content-Length": str(9 * MIB)})
+            wait_until(lambda: not has_unread_bytes(upload.sock), "the server has read the upload")
+            assert service.expect(service.INFER, large, 429, "memory").getheader("Retry-After") == "1"
+            service.expect(service.LOAD, b"", 503, "model m: not enough memory")
+            service.expect(service.INFER, small, 200)
+            service.expect("/v2/health/ready", None, 200)
+            service.expect("/metrics", None, 200, "\ngradwire_http_refused_requests_total 1\n")
+        wait_until(lambda: service.request(service.INFER, large)[0].status == 200, "the upload's memory was released")
+        service.expect(service.LOAD, b"", 200)
+
+
 if __name__ == "__main__":
-    cases = (small_jobs, named_limits, small_memory_high, stolen_buffer, idle_nodes, refused_node, served_models)
-    main({case.__name__: case for case in cases})
+    cases = (small_jobs, named_limits, small_memory_high, stolen_buffer, idle_nodes, refused_node)
+    main({case.__name__: case for case in (*cases, served_models, served_photos, crowded_server)})
