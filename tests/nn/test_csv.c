@@ -163,6 +163,8 @@ static const struct bad {
     const char *reason;
 } bad[] = {
     {"1,2,0\n1,x,0\n", "last", "t.csv:2:3: 'x' in column '#2' is not a number"},
+    {"a,b,y\n1,2,0\n3,4,1\na,b,y\n5,6,0\n", "last",
+     "t.csv:4:1: 'a' in column 'a' repeats the header"},
     {"1,2,0\n\n1,,0\n", "last", "t.csv:3:3: '' in column '#2' is a missing value"},
     {"1,2,0\n1,0x10,0\n", "last", "'0x10' in column '#2' is not a number"},
     {"1,2,0\n1,nan,0\n", "last", "'nan' in column '#2' is a missing value"},

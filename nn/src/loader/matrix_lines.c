@@ -134,16 +134,6 @@ static void add_skipped(struct matrix_lines *lines, const struct frame *frame, s
     }
 }
 
-static bool repeats_header(const struct frame *frame, const struct record *record)
-{
-    if (!frame->header.present || (frame->header.has_index && record->cells[0].len > 0))
-        return false;
-    for (size_t i = frame->header.has_index; i < frame->width; i++)
-        if (!nn_cell_is_in(record->cells[i], nn_frame_name(frame, i)))
-            return false;
-    return true;
-}
-
 static bool repeats_first_row(struct matrix_lines *lines, const struct frame_walk *walk)
 {
     const struct cell text = {.at = walk->record.start,
@@ -225,7 +215,7 @@ static void check_totals(struct matrix_lines *lines, const struct frame_walk *wa
 /* A short row of numbers may equal a header of numbers by chance. */
 static void check_repeated_header(struct matrix_lines *lines, const struct frame_walk *walk)
 {
-    if (!repeats_first_row(lines, walk) && !repeats_header(walk->frame, &walk->record))
+    if (!repeats_first_row(lines, walk) && !nn_frame_repeats_header(walk->frame, &walk->record))
         return;
     if (walk->frame->width >= CERTAIN_RUN || !nn_cell_is_number(walk->record.cells[0]))
         nn_matrix_lines_doubt(lines, walk->frame, walk->record.line,

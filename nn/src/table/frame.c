@@ -1018,6 +1018,18 @@ bool nn_frame_take_unit(struct frame_column *column)
     return true;
 }
 
+bool nn_frame_repeats_header(const struct frame *frame, const struct record *record)
+{
+    if (!frame->header.present || record->count < frame->width)
+        return false;
+    if (frame->header.has_index && record->cells[0].len > 0)
+        return false;
+    for (size_t i = frame->header.has_index; i < frame->width; i++)
+        if (!nn_cell_is_in(record->cells[i], nn_frame_name(frame, i)))
+            return false;
+    return true;
+}
+
 int nn_frame_fail(const struct frame *frame, size_t row, size_t column, const char *problem)
 {
     struct record record = {.count = 0};
@@ -1027,6 +1039,8 @@ int nn_frame_fail(const struct frame *frame, size_t row, size_t column, const ch
 
     for (size_t i = 0; found && i <= row; i++)
         found = nn_frame_next(frame, &csv, &record);
+    if (found && nn_frame_repeats_header(frame, &record))
+        problem = "repeats the header; delete this row and any others like it";
     if (found && column < record.count) {
         snprintf(message, sizeof message, "'%.40s' in column '%.40s' %s",
                  nn_cell_text(nn_frame_cell(frame, &record, column), text),

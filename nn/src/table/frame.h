@@ -109,6 +109,9 @@ bool nn_frame_has_units(const struct frame_column *column);
 /* If it is such a feature, makes it numeric for the next nn_frame_parse and returns true. */
 bool nn_frame_take_unit(struct frame_column *column);
 
+/* Whether a row has the names of all columns, as where two files were concatenated. */
+bool nn_frame_repeats_header(const struct frame *frame, const struct record *record);
+
 /* Reports "FILE:PLACE: 'CELL' in column 'NAME' PROBLEM" and returns NN_EFORMAT. */
 int nn_frame_fail(const struct frame *frame, size_t row, size_t column, const char *problem);
 
