@@ -219,6 +219,9 @@ bool json_data_scalar(struct json_cursor *cursor, bool is_narrow, struct json_sc
     case 'n':
         out->kind = SCALAR_NULL;
         return take_word(cursor, "null");
+    case 'N': /* as Python writes a missing number */
+        out->kind = SCALAR_NULL;
+        return take_word(cursor, "NaN");
     case 't':
         out->integer = 1;
         return take_word(cursor, "true");

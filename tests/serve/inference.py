@@ -168,6 +168,8 @@ def tables():
                 assert np.array_equal(scores(response), np.array([r[name != "price":] for r in want[rows]], "f4"))
                 assert name == "price" or response["outputs"][0]["data"] == [row[0] for row in want[rows]]
             assert "Atlantis" in str(response["parameters"]), response
+            with_nan = json.dumps({"inputs": inputs}).replace("null", "NaN").encode()
+            assert service.request(f"{path}/infer", with_nan)["outputs"] == response["outputs"]
         assert "'town'" in service.request(f"{path}/infer", {"inputs": inputs[1:]}, expect=400)["error"]
         for wrong, text in (([{**inputs[0], "name": "twon"}, *inputs[1:]], "unknown input 'twon'; missing: 'town' ("),
                             ([tensor([1], "area")], "unknown input 'area'; missing: 'rooms', 'size', 'town', 'pet' ("),
