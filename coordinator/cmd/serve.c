@@ -17,6 +17,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
+#include <sys/param.h>
 #include <sys/socket.h>
 
 enum {
@@ -138,9 +139,19 @@ static void on_turn(void *context, struct dispatcher *dispatcher, uint64_t now_n
         lifecycle_fail(life, EXIT_STOPPED, "stopped before all requests were answered");
 }
 
-static size_t memory_for_models(const struct budget *budget)
+static size_t memory_for_models(size_t heap_len)
 {
-    return budget->heap_len > MODELS_LEN_MIN ? budget->heap_len : MODELS_LEN_MIN;
+    return heap_len > MODELS_LEN_MIN ? heap_len : MODELS_LEN_MIN;
+}
+
+/* The stacks of connections are hardly touched, but a limit on the address space counts them. */
+static size_t memory_of_server(const struct args *args, const struct budget *budget)
+{
+    const size_t stacks_len =
+        MIN((size_t)HTTP_CONNECTIONS_MAX * HTTP_STACK_LEN, budget->heap_len / 4);
+    const bool counts_stacks = args_machine(args).address_space > 0;
+
+    return memory_for_models(budget->heap_len - (counts_stacks ? stacks_len : 0));
 }
 
 static size_t memory_of_local_node(const struct args *args)
@@ -149,7 +160,7 @@ static size_t memory_of_local_node(const struct args *args)
     const struct budget node =
         budget_for(&machine, &(struct demand){.threads = 1, .calls_blas = true});
 
-    return machine.local_nodes > 0 ? memory_for_models(&node) : SIZE_MAX;
+    return machine.local_nodes > 0 ? memory_for_models(node.heap_len) : SIZE_MAX;
 }
 
 static int open_interfaces(struct server *server, const struct args *args,
@@ -180,7 +191,7 @@ static int open_interfaces(struct server *server, const struct args *args,
                                      .where = where,
                                      .threads = threads,
                                      .queue_max = given.queue,
-                                     .memory_len = memory_for_models(budget),
+                                     .memory_len = memory_of_server(args, budget),
                                      .node_len = memory_of_local_node(args)};
     int code = models_open(&server->models, given.models, given.models_count, args->json, why);
     if (code == 0 && (args->http || given.models_count > 0))

@@ -630,9 +630,10 @@ static int start(struct http *http, char *why, size_t cap)
         http->daemon = MHD_start_daemon(
             MHD_USE_THREAD_PER_CONNECTION | MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_ITC, 0, NULL,
             NULL, on_request, http, MHD_OPTION_LISTEN_SOCKET, fd, MHD_OPTION_CONNECTION_LIMIT,
-            (unsigned)HTTP_CONNECTIONS_MAX + EXCESS_MAX + CLOSING_MAX,
-            MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)HTTP_IDLE_S, MHD_OPTION_NOTIFY_COMPLETED,
-            on_completed, http, MHD_OPTION_NOTIFY_CONNECTION, on_connection, http, MHD_OPTION_END);
+            (unsigned)HTTP_CONNECTIONS_MAX + EXCESS_MAX + CLOSING_MAX, MHD_OPTION_THREAD_STACK_SIZE,
+            (size_t)HTTP_STACK_LEN, MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)HTTP_IDLE_S,
+            MHD_OPTION_NOTIFY_COMPLETED, on_completed, http, MHD_OPTION_NOTIFY_CONNECTION,
+            on_connection, http, MHD_OPTION_END);
     }
     if (http->daemon)
         return 0;

@@ -18,6 +18,7 @@
 
 enum {
     HTTP_CONNECTIONS_MAX = 256,
+    HTTP_STACK_LEN = 1 << 20, /* of each connection's thread; loading a model takes a third */
     HTTP_IDLE_S = 30,
     HTTP_APIS_MAX = 2,
     HTTP_EVENTS_MIN_MS = 1000, /* between the events of a stream */

@@ -272,7 +272,7 @@ if(NOT GRADWIRE_SANITIZE)
   machine_test(few_threads long)
   machine_test(little_memory long)
   foreach(case small_jobs named_limits small_memory_high stolen_buffer idle_nodes refused_node served_models
-      served_photos crowded_server)
+      served_photos crowded_server many_clients)
     gradwire_script_test(NAME e2e_memory_${case} TIMEOUT 180 LABELS e2e
       COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/memory_limits.py ${case})
   endforeach()

@@ -155,6 +155,17 @@ def idle_nodes() -> None:
         wait_until(lambda: status_mib(service, "RssAnon") < joined_mib - 0.008 * count, "memory was returned")
 
 
+def many_clients() -> None:
+    """Each connection has a thread, whose stack counts against `ulimit -d`."""
+    with Files() as place:
+        service = place.start(*data_limit(600), COORDINATOR, "serve", "--http", ":0", "--standalone", 0, "--threads", 1)
+        address = wait_for(service, r"serving at http://(\S+)/v2")[1]
+        clients = [http.client.HTTPConnection(address, timeout=100) for _ in range(256)]
+        for client in clients:
+            client.request("GET", "/v2")
+            assert client.getresponse().status == 200
+
+
 def refused_node() -> None:
     """A coordinator without memory for a connection says so, and goes on."""
     with Files() as place:
@@ -300,5 +311,5 @@ def crowded_server() -> None:
 
 
 if __name__ == "__main__":
-    cases = (small_jobs, named_limits, small_memory_high, stolen_buffer, idle_nodes, refused_node)
+    cases = (small_jobs, named_limits, small_memory_high, stolen_buffer, idle_nodes, refused_node, many_clients)
     main({case.__name__: case for case in (*cases, served_models, served_photos, crowded_server)})

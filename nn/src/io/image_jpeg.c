@@ -43,6 +43,8 @@ static void on_error(j_common_ptr jpeg)
 {
     char text[JMSG_LENGTH_MAX];
 
+    if (jpeg->err->msg_code == JERR_OUT_OF_MEMORY)
+        longjmp(((struct reader *)jpeg->client_data)->failed, 1);
     jpeg->err->format_message(jpeg, text);
     fail(jpeg->client_data, text);
 }
@@ -136,9 +138,11 @@ static int read_pixels(struct image *image, struct reader *reader)
 
 static int read_guarded(struct image *image, struct reader *reader)
 {
-    if (setjmp(reader->failed))
-        return NN_EFORMAT;
-    return read_pixels(image, reader);
+    if (!setjmp(reader->failed))
+        return read_pixels(image, reader);
+    if (reader->errors.msg_code == JERR_OUT_OF_MEMORY)
+        return file_no_memory(reader->request->error, reader->request->path);
+    return NN_EFORMAT;
 }
 
 int nn_jpeg_decode(struct image *image, const struct image_request *request)
