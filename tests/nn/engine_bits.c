@@ -5,14 +5,14 @@
  * math and bfloat16 from their first versions.  Each case also runs with its layers split into
  * parts, and evaluates in slices.  It needs no test library, so that it can be cross-compiled.
  */
-#include "nn/parallel.h"
+#include "backward_threads.h"
 
 #include <assert.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
-enum { SAMPLES_MAX = 80, THREADS = 5 };
+enum { SAMPLES_MAX = 80 };
 
 static const struct example {
     const char *input, *layers;
@@ -91,19 +91,6 @@ static const struct example bf16_examples[] = {
     {"[301]", DENSE, 21, 0xf8a8419cceda3a48},
 };
 
-static uint32_t available(void *context)
-{
-    (void)context;
-    return THREADS;
-}
-
-static void run_backwards(void *context, uint32_t parts, nn_part_fn *fn, void *arg)
-{
-    ++*(size_t *)context;
-    while (parts-- > 0)
-        fn(arg, parts, parts % THREADS);
-}
-
 static struct nn_model *open_model(const struct example *example, const char *math)
 {
     struct nn_model *model = NULL;
@@ -175,7 +162,7 @@ static bool is_wrong(const struct example *example, const char *math,
 int main(void)
 {
     size_t splits = 0, wrong = 0;
-    const struct nn_pool_config config = {THREADS, available, run_backwards, &splits};
+    const struct nn_pool_config config = backward_threads(&splits);
 
     nn_thread_init();
     for (size_t i = 0; i < sizeof examples / sizeof *examples; i++)

@@ -4,7 +4,7 @@
  * way.  The expected hashes come from the scalar loops of release 0.8.0, whose stored runs must
  * resume.  It needs no test library, so that it can be cross-compiled.
  */
-#include "nn/parallel.h"
+#include "backward_threads.h"
 #include "nn/src/ops/loss.h"
 
 #include <assert.h>
@@ -15,7 +15,7 @@
 
 #define COUNT(array) (sizeof(array) / sizeof *(array))
 
-enum { SAMPLES_MAX = 136, THREADS = 3, CLASSES_MAX = 2100 };
+enum { SAMPLES_MAX = 136, CLASSES_MAX = 2100 };
 
 static const size_t leaves[] = {1, 2, 3, 4, 5, 8, 17, 32, SAMPLES_MAX};
 
@@ -70,19 +70,6 @@ static float *draw(size_t count, float scale, uint64_t seed)
 
 /* ---------- layers ---------- */
 
-static uint32_t available(void *context)
-{
-    (void)context;
-    return THREADS;
-}
-
-static void run_backwards(void *context, uint32_t parts, nn_part_fn *fn, void *arg)
-{
-    (void)context;
-    while (parts-- > 0)
-        fn(arg, parts, parts % THREADS);
-}
-
 static struct nn_model *open_model(const struct example *example, const char *math)
 {
     struct nn_model *model = NULL;
@@ -133,7 +120,7 @@ static void fold_leaf(uint64_t *hash, const struct nn_model *model, struct nn_sc
 
 static uint64_t hash_layers(const struct example *example, const char *math, bool has_threads)
 {
-    const struct nn_pool_config config = {THREADS, available, run_backwards, NULL};
+    const struct nn_pool_config config = backward_threads(NULL);
     struct nn_model *model = open_model(example, math);
     struct nn_scratch *scratch;
     struct nn_pool *pool;

@@ -2,6 +2,7 @@
 /* Groups of leaves and skipped zeros against single leaves that skip nothing, bit for bit. */
 #include "nn/internal/group.h"
 
+#include "backward_threads.h"
 #include "nn/src/model/model.h"
 #include "nn/src/ops/dense.h"
 #include "nn/src/ops/dense_panels.h"
@@ -13,7 +14,7 @@
 
 #define COUNT(array) (sizeof(array) / sizeof *(array))
 
-enum { LEAVES = 3, LEAF_MAX = 70, THREADS = 5 };
+enum { LEAVES = 3, LEAF_MAX = 70 };
 
 /* A leaf that needs two masks for a unit, a short one, and one that is summed in another order. */
 static const size_t leaf_samples[LEAVES] = {LEAF_MAX, 19, 1};
@@ -168,19 +169,6 @@ END_TEST
 
 /* ---------- whole models ---------- */
 
-static uint32_t all_threads(void *context)
-{
-    (void)context;
-    return THREADS;
-}
-
-static void run_backwards(void *context, uint32_t parts, nn_part_fn *fn, void *arg)
-{
-    (void)context;
-    while (parts-- > 0)
-        fn(arg, parts, parts % THREADS);
-}
-
 struct trial {
     const struct nn_model *model;
     const float *weights;
@@ -236,7 +224,7 @@ static void check_tensor(const struct trial *trial, uint32_t idx)
 static struct nn_result check_group(const struct nn_model *model, const float *weights,
                                     enum numbers numbers, bool has_threads)
 {
-    const struct nn_pool_config threads = {THREADS, all_threads, run_backwards, NULL};
+    const struct nn_pool_config threads = backward_threads(NULL);
     struct trial trial = {.model = model, .weights = weights};
     struct nn_result results[LEAVES] = {0};
     struct nn_pool *pool;
