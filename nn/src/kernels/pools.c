@@ -190,9 +190,70 @@ HOT void share_back(const struct pooling *job, struct window w, size_t count)
     }
 }
 
+/* ---------- a global pool of less than a vector of samples ---------- */
+
+enum { GLOBAL_WAYS = 8 }; /* channels side by side, whose additions do not wait for each other */
+
+INLINE void add_channels(const struct pooling *job, size_t first, size_t ways, size_t count)
+{
+    const size_t pixels = (size_t)job->in.height * job->in.width, len = pixels * count;
+    const float share = (float)(1.0 / (double)pixels), *x = job->from + first * len;
+    vec sums[GLOBAL_WAYS] = {{0}};
+
+    for (size_t at = 0; at < len; at += count) {
+        UNROLL
+        for (size_t k = 0; k < ways; k++)
+            sums[k] += share * vec_load_part(x + k * len + at, count);
+    }
+    UNROLL
+    for (size_t k = 0; k < ways; k++)
+        vec_store_part(job->to + (first + k) * count, sums[k], count);
+}
+
+INLINE void add_all_channels(const struct pooling *job, size_t count)
+{
+    size_t c = 0;
+
+    for (; c + GLOBAL_WAYS <= job->in.channels; c += GLOBAL_WAYS)
+        add_channels(job, c, GLOBAL_WAYS, count);
+    for (; c < job->in.channels; c++)
+        add_channels(job, c, 1, count);
+}
+
+/* Fills each channel with a vector that repeats the samples' shares. */
+static void fill_channels(const struct pooling *job)
+{
+    const size_t count = job->count, pixels = (size_t)job->in.height * job->in.width;
+    const size_t len = pixels * count, step = VEC - VEC % count;
+    const float share = (float)(1.0 / (double)pixels);
+    int32_t samples[VEC];
+
+    for (size_t i = 0; i < VEC; i++)
+        samples[i] = (int32_t)(i % count);
+    for (size_t c = 0; c < job->in.channels; c++) {
+        /* As in add_to, the sum with 0 changes a -0. */
+        const vec part = 0.0f + share * vec_gather(job->from + c * count, samples, count);
+        float *dx = job->to + c * len;
+        size_t at = 0;
+
+        for (; at + VEC <= len; at += step)
+            vec_store(dx + at, part);
+        vec_store_first(dx + at, part, len - at);
+    }
+}
+
+static bool is_narrow_and_global(const struct pooling *job)
+{
+    return job->layer->kind == NN_GLOBAL_POOL && job->count < VEC;
+}
+
 static void forward(const struct pooling *job)
 {
-    if (job->layer->kind != NN_MAX_POOL)
+    if (is_narrow_and_global(job) && job->count == VEC / 2)
+        add_all_channels(job, VEC / 2);
+    else if (is_narrow_and_global(job))
+        add_all_channels(job, job->count);
+    else if (job->layer->kind != NN_MAX_POOL)
         walk(job, add_shares, false);
     else if (job->chosen == NULL)
         walk(job, take_largest, false);
@@ -202,7 +263,9 @@ static void forward(const struct pooling *job)
 
 static void backward(const struct pooling *job)
 {
-    if (job->layer->kind == NN_MAX_POOL)
+    if (is_narrow_and_global(job))
+        fill_channels(job);
+    else if (job->layer->kind == NN_MAX_POOL)
         walk(job, give_back, true);
     else
         walk(job, share_back, true);

@@ -100,7 +100,11 @@ static void run(const struct op_pass *pass, bool is_backward)
 {
     const struct nn_shape in = pass->node->in;
     const size_t few = pass->count == 1 ? LONE_CHANNELS : POOL_CHANNELS;
-    const struct job job = {pass, is_backward, pass->count <= POOL_FEW_SAMPLES ? few : 1};
+    /* The loops of a global pool need no transposition, except to add up a lone sample. */
+    const bool transposes = pass->node->layer.kind == NN_GLOBAL_POOL
+                                ? pass->count == 1 && !is_backward
+                                : pass->count <= POOL_FEW_SAMPLES;
+    const struct job job = {pass, is_backward, transposes ? few : 1};
 
     split(pass, div_ceil(in.channels, job.unit), shape_size(in) * pass->count * COST_OF_VALUE,
           pool_items, &job);
