@@ -166,6 +166,12 @@ static const float *output_of(const struct nn_scratch *scratch, const struct nn_
     return scratch->arena + scratch->layout.y[step];
 }
 
+static float *dy_of(const struct nn_scratch *scratch, size_t step, size_t count)
+{
+    return scratch->arena + scratch->layout.dy[step] +
+           scratch->model->plan.steps[step].dy_skip * count;
+}
+
 static uint8_t *signs_of(const struct nn_scratch *scratch, size_t step)
 {
     if (scratch->infers_only || !scratch->model->plan.steps[step].keeps_signs)
@@ -273,8 +279,8 @@ static int forward_to_loss(struct nn_scratch *scratch, const float *weights,
         .class_weights = class_weights(model, batch),
         .count = batch->count,
         .classes = model->outputs,
-        .delta = sliced ? scratch->slices.delta
-                        : scratch->arena + scratch->layout.dy[model->plan.count - 1],
+        .delta =
+            sliced ? scratch->slices.delta : dy_of(scratch, model->plan.count - 1, batch->count),
     };
 
     loss_gradient(&model->graph.loss, &input, result);
@@ -290,17 +296,20 @@ static struct op_pass backward_pass_of(const struct nn_scratch *scratch, const f
 
     pass.training = true;
     pass.scratch = scratch->arena + layout->backward[idx];
-    pass.dy = scratch->arena + layout->dy[idx];
+    pass.dy = dy_of(scratch, idx, pass.count);
     for (int k = 0; k < 2; k++) {
-        if (step->needs_dx[k])
-            pass.dx[k] = scratch->arena +
-                         (step->adds_dx[k] ? layout->sum[k][idx] : layout->dy[step->input[k]]);
+        if (step->hands_on_dy[k])
+            pass.dx[k] = pass.dy + plan_dy_part(step, k) * pass.count;
+        else if (step->adds_dx[k])
+            pass.dx[k] = scratch->arena + layout->sum[k][idx];
+        else if (step->needs_dx[k])
+            pass.dx[k] = dy_of(scratch, (size_t)step->input[k], pass.count);
     }
     pass.dy_is_gated = step->dy_is_gated;
     if (step->gates_dx)
         pass.x_signs = signs_of(scratch, (size_t)step->input[0]);
     if (step->fuses_sum)
-        pass.dx_total = scratch->arena + layout->dy[step->input[0]];
+        pass.dx_total = dy_of(scratch, (size_t)step->input[0], pass.count);
     return pass;
 }
 
@@ -325,7 +334,7 @@ static void accumulate_dx(struct nn_scratch *scratch, const struct op_pass *pass
         if (!step->adds_dx[k])
             continue;
         const size_t count = shape_size(steps[step->input[k]].out) * pass->count;
-        float *sum = scratch->arena + scratch->layout.dy[step->input[k]];
+        float *sum = dy_of(scratch, (size_t)step->input[k], pass->count);
 
         split(pass, count, count * COST_OF_VALUE, add_part, &(struct addition){sum, pass->dx[k]});
     }

@@ -210,10 +210,77 @@ static void fuse_shortcuts(struct plan *plan)
         struct plan_step *reader = first_reader(plan, s);
 
         /* An activation before the add changes dy for the norm alone. */
-        step->hands_on_dy = step->needs_dx[1] && !step->adds_dx[1] && step->tail.activation == NULL;
+        step->hands_on_dy[1] =
+            step->needs_dx[1] && !step->adds_dx[1] && step->tail.activation == NULL;
         step->keeps_signs = activation != NULL && activation->layer.kind == NN_RELU;
         if (step->keeps_signs && reader != NULL && can_gate(reader, step, s))
             step->dy_is_gated = reader->gates_dx = true;
+    }
+}
+
+static bool is_join(const struct plan_step *step)
+{
+    return step->op == &op_add || step->op == &op_concat;
+}
+
+/* Does the backward pass of the step leave its dy as it is? */
+static bool keeps_dy(const struct plan_step *step)
+{
+    const struct tail *tail = &step->tail;
+    const bool has_tail = tail->pool != NULL || tail->norm != NULL || tail->activation != NULL ||
+                          tail->add != NULL || tail->last_pool != NULL;
+
+    return !has_tail && !is_join(step);
+}
+
+/* Can both inputs of the add at step s have their gradient in its dy?  They can if one is only
+ * added to an earlier gradient, or is read by the very next step, before anything changes it. */
+static bool can_share_dy(const struct plan *plan, uint32_t s)
+{
+    const struct plan_step *add = &plan->steps[s];
+
+    if (!add->needs_dx[0] || !add->needs_dx[1] || add->adds_dx[0])
+        return true;
+    if (add->input[0] == add->input[1])
+        return false;
+    if (add->adds_dx[1])
+        return true;
+    const struct plan_step *next = &plan->steps[s - 1];
+    const bool is_input = add->input[0] == (int32_t)s - 1 || add->input[1] == (int32_t)s - 1;
+    const bool adds_to_other =
+        next->fuses_sum && (next->input[0] == add->input[0] || next->input[0] == add->input[1]);
+
+    return is_input && keeps_dy(next) && !adds_to_other;
+}
+
+size_t plan_dy_part(const struct plan_step *step, int k)
+{
+    return step->op == &op_concat && k == 1 ? shape_size(step->node->in) : 0;
+}
+
+/* Is the dy of the step's input k in the memory of its own? */
+static bool has_heir(const struct plan_step *step, int k)
+{
+    return step->hands_on_dy[k] && !step->adds_dx[k];
+}
+
+/* Saves the copies of the backward pass of an add or a concat. */
+static void fuse_joins(struct plan *plan)
+{
+    for (uint32_t s = plan->count; s-- > plan->first_trained;) {
+        struct plan_step *step = &plan->steps[s];
+
+        if (step->op == &op_add) {
+            step->hands_on_dy[0] = step->needs_dx[0] && can_share_dy(plan, s);
+            step->hands_on_dy[1] = step->needs_dx[1];
+        } else if (step->op == &op_concat && plan_dy_part(step, 1) % LINE_FLOATS == 0) {
+            step->hands_on_dy[0] = step->needs_dx[0];
+            step->hands_on_dy[1] = step->needs_dx[1];
+        }
+        for (int k = 0; k < 2; k++) {
+            if (has_heir(step, k))
+                plan->steps[step->input[k]].dy_skip = step->dy_skip + plan_dy_part(step, k);
+        }
     }
 }
 
@@ -245,6 +312,8 @@ void plan_steps(struct plan *out, const struct graph *graph, bool fused)
     }
     find_gradients(out, fused);
     fuse_shortcuts(out);
+    if (fused)
+        fuse_joins(out);
 }
 
 /* ---------- bytes moved ---------- */
@@ -287,8 +356,12 @@ struct traffic plan_traffic(const struct plan *plan, size_t samples)
             traffic.backward += shape_size(step->node->in) * samples;
         traffic.backward += inputs_size(plan, step, true) * samples;
         /* A dy that is handed on is written only if it has yet to go through an activation. */
-        if (step->hands_on_dy && (step->dy_is_gated || step->tail.add_activation == NULL))
-            traffic.backward -= out;
+        if (!step->dy_is_gated && step->tail.add_activation != NULL)
+            continue;
+        for (int k = 0; k < 2; k++) {
+            if (step->hands_on_dy[k])
+                traffic.backward -= shape_size(plan->steps[step->input[k]].out) * samples;
+        }
     }
     return traffic;
 }
@@ -386,27 +459,33 @@ static uint32_t written_from(const struct plan *plan, uint32_t s)
     return plan->count;
 }
 
-/* The last step of the backward pass that has the dy of step s in the same memory. */
-static uint32_t last_heir(const struct plan *plan, uint32_t s)
-{
-    while (plan->steps[s].hands_on_dy)
-        s = (uint32_t)plan->steps[s].input[1];
-    return s;
-}
+/* Of the gradient by a step's output. */
+struct heirs {
+    bool inherits; /* it is in the memory of a later step's */
+    uint32_t last; /* the last step of the backward pass that has its dy in this one */
+};
 
-static bool inherits_dy(const struct plan *plan, uint32_t s)
+static void find_heirs(struct heirs *out, const struct plan *plan)
 {
-    for (uint32_t r = s + 1; r < plan->count; r++) {
-        if (plan->steps[r].hands_on_dy && plan->steps[r].input[1] == (int32_t)s)
-            return true;
+    for (uint32_t s = 0; s < plan->count; s++) {
+        out[s] = (struct heirs){false, s};
+        for (int k = 0; k < 2; k++) {
+            if (!has_heir(&plan->steps[s], k))
+                continue;
+            struct heirs *heir = &out[plan->steps[s].input[k]];
+
+            heir->inherits = true;
+            out[s].last = heir->last < out[s].last ? heir->last : out[s].last;
+        }
     }
-    return false;
 }
 
 static void lay_out(struct layout *out, const struct plan *plan, size_t samples, bool training)
 {
     struct items items = {.count = 0};
+    struct heirs heirs[GRAPH_NODES_MAX];
 
+    find_heirs(heirs, plan);
     for (uint32_t s = 0; s < plan->count; s++) {
         const struct plan_step *step = &plan->steps[s];
         const struct op *op = step->op;
@@ -422,20 +501,22 @@ static void lay_out(struct layout *out, const struct plan *plan, size_t samples,
             continue;
         if (step->keeps_signs)
             want(&items, &out->signs[s], s, back, signs_floats(step->out, samples));
-        if (!inherits_dy(plan, s))
-            want(&items, &out->dy[s], written_from(plan, s), 2 * plan->count - last_heir(plan, s),
+        if (!heirs[s].inherits)
+            want(&items, &out->dy[s], written_from(plan, s), 2 * plan->count - heirs[s].last,
                  floats);
         want(&items, &out->backward[s], back, back, scratch);
         for (int k = 0; k < 2; k++) {
-            if (step->adds_dx[k])
+            if (step->adds_dx[k] && !step->hands_on_dy[k])
                 want(&items, &out->sum[k][s], back, back,
                      shape_size(plan->steps[step->input[k]].out) * samples);
         }
     }
     out->floats = place(&items);
     for (uint32_t s = plan->count; training && s-- > 0;) {
-        if (plan->steps[s].hands_on_dy)
-            out->dy[plan->steps[s].input[1]] = out->dy[s];
+        for (int k = 0; k < 2; k++) {
+            if (has_heir(&plan->steps[s], k))
+                out->dy[plan->steps[s].input[k]] = out->dy[s];
+        }
     }
 }
 

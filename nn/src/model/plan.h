@@ -25,8 +25,15 @@ struct plan_step {
     bool keeps_signs; /* of the ReLU after its add */
     bool dy_is_gated; /* by the step that completes it ... */
     bool gates_dx;    /* ... which has this set */
-    bool hands_on_dy; /* the gradient by input 1 starts as its dy, in the same memory */
+
+    /* The gradient by that input is not copied: it is the step's dy, or a part of it.  Unless it is
+     * added to an earlier one, the input's step then has its own dy in that memory. */
+    bool hands_on_dy[2];
+    size_t dy_skip; /* values of each sample that come before its dy in that memory */
 };
+
+/* Where in its dy a step has the gradient that it hands on to input k, in values of each sample. */
+size_t plan_dy_part(const struct plan_step *step, int k);
 
 struct plan {
     struct plan_step steps[GRAPH_NODES_MAX];
@@ -45,7 +52,7 @@ void plan_steps(struct plan *out, const struct graph *graph, bool fused);
 /* Offsets in floats of what each step needs, for leaves of up to `samples`. */
 struct layout {
     size_t y[GRAPH_NODES_MAX], keep[GRAPH_NODES_MAX], signs[GRAPH_NODES_MAX];
-    size_t dy[GRAPH_NODES_MAX];                                 /* gradient by the step's output */
+    size_t dy[GRAPH_NODES_MAX]; /* gradient by its output; see dy_skip */
     size_t forward[GRAPH_NODES_MAX], backward[GRAPH_NODES_MAX]; /* scratch while it is at work */
     size_t sum[2]
               [GRAPH_NODES_MAX]; /* where its gradient by an input waits to be added to another */

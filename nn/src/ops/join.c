@@ -7,6 +7,16 @@
 
 enum { CHUNK_FLOATS = 2048 }; /* are activated while they are in the first-level cache */
 
+/* For more than fits in the second-level cache, glibc's memcpy changes to a slower loop on AMD. */
+enum { COPY_FLOATS = 64 * 1024 };
+
+/* The plan may have left a gradient where it is. */
+static void copy(float *to, const float *from, size_t count)
+{
+    for (size_t at = 0; to != from && at < count; at += COPY_FLOATS)
+        memcpy(to + at, from + at, size_min(count - at, COPY_FLOATS) * sizeof *to);
+}
+
 static void add_values(const void *arg, struct part part)
 {
     const struct op_pass *pass = arg;
@@ -33,7 +43,7 @@ static void add_values_back(const void *arg, struct part part)
     tail_backward(&pass->tail, pass->y + part.first, dy, count);
     for (int k = 0; k < 2; k++) {
         if (pass->dx[k] != NULL)
-            memcpy(pass->dx[k] + part.first, dy, count * sizeof *dy);
+            copy(pass->dx[k] + part.first, dy, count);
     }
 }
 
@@ -51,8 +61,8 @@ static void concat_forward(const struct op_pass *pass)
     const size_t first = shape_size(pass->node->in) * pass->count;
     const size_t count = shape_size(pass->node->out) * pass->count;
 
-    memcpy(pass->y, pass->x[0], first * sizeof *pass->y);
-    memcpy(pass->y + first, pass->x[1], (count - first) * sizeof *pass->y);
+    copy(pass->y, pass->x[0], first);
+    copy(pass->y + first, pass->x[1], count - first);
 }
 
 static bool concat_backward(const struct op_pass *pass)
@@ -61,9 +71,9 @@ static bool concat_backward(const struct op_pass *pass)
     const size_t count = shape_size(pass->node->out) * pass->count;
 
     if (pass->dx[0] != NULL)
-        memcpy(pass->dx[0], pass->dy, first * sizeof *pass->dy);
+        copy(pass->dx[0], pass->dy, first);
     if (pass->dx[1] != NULL)
-        memcpy(pass->dx[1], pass->dy + first, (count - first) * sizeof *pass->dy);
+        copy(pass->dx[1], pass->dy + first, count - first);
     return true;
 }
 

@@ -40,8 +40,8 @@ struct op_pass {
 
     /* Backward. */
     float *grad;     /* the whole gradient vector; the op writes the sums for its trained tensors */
-    float *dy;       /* gradient by y; may be destroyed */
-    float *dx[2];    /* written whole; NULL: nobody needs it.  After a norm, dx[1] may be dy */
+    float *dy;       /* gradient by y; is changed only to undo the tail */
+    float *dx[2];    /* written whole; NULL: nobody needs it.  Of a join, may be its part of dy */
     float *dx_total; /* not NULL: a convolution without stride adds dx[0] here, and clobbers that */
 
     /* Of a ReLU after a norm and an add (signs.h).  Either may be NULL. */

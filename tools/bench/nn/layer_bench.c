@@ -82,8 +82,7 @@ static struct op_pass pass_of(const struct nn_model *model, size_t idx, size_t s
     const struct op *op = step->op;
     const size_t in = shape_size(step->node->in) * samples, out = shape_size(step->out) * samples;
     const bool joins = step->input[1] != NODE_NONE;
-
-    return (struct op_pass){
+    struct op_pass pass = {
         .node = step->node,
         .tail = step->tail,
         .count = samples,
@@ -98,6 +97,12 @@ static struct op_pass pass_of(const struct nn_model *model, size_t idx, size_t s
         .grad = filled(model->parameters),
         .dy = filled(out),
         .dx = {filled(in), joins ? filled(in) : NULL}};
+
+    for (int k = 0; k < 2; k++) {
+        if (step->hands_on_dy[k])
+            pass.dx[k] = pass.dy + plan_dy_part(step, k) * samples;
+    }
+    return pass;
 }
 
 static void time_rounds(const struct nn_model *model, size_t samples, bool optimizes)

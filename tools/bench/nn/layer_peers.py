@@ -58,7 +58,8 @@ class Layer:
 
 
 def joined(kind: str) -> list[object]:
-    return [{"gelu": True, "name": "a"}, "silu", {kind: "a"}]
+    """The norm has weights, so that the plan asks the join for the gradients by its inputs."""
+    return ["batch_norm", {"gelu": True, "name": "a"}, "silu", {kind: "a"}]
 
 
 LAYERS = {
