@@ -85,9 +85,9 @@ static const struct example fast_examples[] = {
 };
 
 static const struct example bf16_examples[] = {
-    {"[2,9,8]", RESIDUAL, 7, 0xf67c524a2ea7d35f},   {"[1,6,7]", STRIDED, 3, 0x8c5c5a2b188a004d},
+    {"[2,9,8]", RESIDUAL, 7, 0x107cdaafa281a5a2},   {"[1,6,7]", STRIDED, 3, 0x8c5c5a2b188a004d},
     {"[1,6,7]", STRIDED, 32, 0xe5770a1b9fb7e714},   {"[2,5,6]", SHORTCUTS, 11, 0xe8bb3f51940c4176},
-    {"[1,2,2]", GATED(266), 8, 0x003db09666aac91d}, {"[301]", DENSE, 1, 0x43b73436c5063956},
+    {"[1,2,2]", GATED(266), 8, 0x51811159bc371e1f}, {"[301]", DENSE, 1, 0x43b73436c5063956},
     {"[301]", DENSE, 21, 0xf8a8419cceda3a48},
 };
 

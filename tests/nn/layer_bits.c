@@ -42,6 +42,13 @@ static const struct example {
     {"[17,5,2]", "{'avg_pool':5,'stride':1,'pad':2},'global_pool'", 0xb61b248e15016a74},
 };
 
+/* The layers that fast math changes.  These hashes come from its first version. */
+static const struct example fast_examples[] = {
+    {"[83]", "'tanh','layer_norm','softmax'", 0xac94ce2ec6ed85f4},
+    {"[3,9,11]", "'layer_norm',{'tanh':1.7}", 0xe0fee731c24b2aa9},
+    {"[333]", "'softmax','batch_norm'", 0x722157e5ad44446f},
+};
+
 /* By enum nn_loss_kind. */
 static const uint64_t loss_hashes[NN_LOSSES] = {0x94c4065ee7cc5371, 0xc018d6675c5ddcda,
                                                 0x35f946c3a5be15fa, 0xd2d7bc20487d3771};
@@ -212,6 +219,8 @@ int main(void)
         wrong += is_wrong(e->layers, hash_layers(e, "standard", false), e->hash) ||
                  is_wrong(e->layers, hash_layers(e, "fast-0.8", true), e->hash);
     }
+    for (const struct example *e = fast_examples; e < fast_examples + COUNT(fast_examples); e++)
+        wrong += is_wrong(e->layers, hash_layers(e, "fast", true), e->hash);
     for (int kind = 0; kind < NN_LOSSES; kind++)
         wrong += is_wrong("a loss", hash_loss((enum nn_loss_kind)kind), loss_hashes[kind]);
     printf("%s: %zu wrong\n", nn_isa(), wrong);

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: MIT */
 /* The layers in which the channels of a blocked value do not meet.  They go row by row. */
-#include "../kernels/kernels.h"
 #include "pass.h"
 
 enum { FLAT_RUN = 1024 }; /* floats that are activated at once */
@@ -128,10 +127,7 @@ void infer_window(const struct infer_pass *pass)
 
 static void activate(const struct infer_pass *pass, size_t from, size_t to, size_t count)
 {
-    const struct nn_layer *l = &pass->step->node->layer;
-
-    kernels_best()->forward[l->kind - NN_RELU](pass->op.y + to, pass->op.x[0] + from,
-                                               (float)l->value, count);
+    op_activate(pass->step->node, pass->op.y + to, pass->op.x[0] + from, count);
 }
 
 static void activate_rows(const void *arg, struct part part)

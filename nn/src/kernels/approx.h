@@ -48,17 +48,21 @@ INLINE void polynomial(vec out[WAYS], const vec x[WAYS], const float *factors, s
  * subtracted in two parts, the first short enough for n times it to be exact.  The polynomial was
  * fitted to (e^r - 1 - r) / r^2 on that interval.
  */
+static const float exp_factors[] = {0.00019908877f, 0.0013934534f, 0.008333284f,
+                                    0.041666456f,   0.16666667f,   0.5f};
+static const float log2_e = 1.44269504088896341f, ln2_high = 0x1.62e4p-1f,
+                   ln2_low = 0x1.7f7d1cp-20f;
+static const float exp_normal_min = -87.3365f; /* lower powers are subnormal */
+
+enum { EXP_FACTORS = sizeof exp_factors / sizeof *exp_factors };
+
 INLINE void exp_in_range(vec x[WAYS])
 {
-    static const float factors[] = {0.00019908877f, 0.0013934534f, 0.008333284f,
-                                    0.041666456f,   0.16666667f,   0.5f};
-    const float ln2_high = 0x1.62e4p-1f;
-    const float ln2_low = 0x1.7f7d1cp-20f;
     vec n[WAYS], r[WAYS], p[WAYS];
 
-    EACH_WAY n[k] = (x[k] * 1.44269504088896341f + round_magic) - round_magic;
+    EACH_WAY n[k] = (x[k] * log2_e + round_magic) - round_magic;
     EACH_WAY r[k] = (x[k] - n[k] * ln2_high) - n[k] * ln2_low;
-    polynomial(p, r, factors, sizeof factors / sizeof *factors);
+    polynomial(p, r, exp_factors, EXP_FACTORS);
     EACH_WAY x[k] = times_power_of_2((p[k] * (r[k] * r[k]) + r[k]) + 1.0f, n[k]);
 }
 
@@ -68,7 +72,7 @@ INLINE void approx_exp(vec x[WAYS])
 
     EACH_WAY power[k] = vec_min(vec_all(89.0f), vec_max(vec_all(-88.0f), x[k]));
     exp_in_range(power);
-    EACH_WAY x[k] = vec_select(x[k] < -87.3365f, vec_all(0.0f), power[k]);
+    EACH_WAY x[k] = vec_select(x[k] < exp_normal_min, vec_all(0.0f), power[k]);
 }
 
 INLINE void approx_sigmoid(vec x[WAYS])
@@ -95,6 +99,47 @@ INLINE void approx_tanh(vec x[WAYS])
     polynomial(small, squared, factors, sizeof factors / sizeof *factors);
     EACH_WAY small[k] = small[k] * squared[k] * x[k] + x[k];
     EACH_WAY x[k] = vec_select(magnitude[k] < 0.625f, small[k], large[k]);
+}
+
+/* ---------- fast math: fused multiply-adds halve the operations, but give other bits ---------- */
+
+/* e^x = 2^n (1 + r + p r^2), as in exp_in_range. */
+struct power {
+    vec n, r, p;
+};
+
+/* ln 2 is one float here.  Its error counts n times, which is still less than the rounding of x. */
+INLINE struct power fused_power(vec x)
+{
+    const vec n = vec_fma(x, vec_all(log2_e), vec_all(round_magic)) - round_magic;
+    const vec r = vec_fma(n, vec_all(-(ln2_high + ln2_low)), x);
+    vec p = vec_all(exp_factors[0]);
+
+    UNROLL
+    for (size_t i = 1; i < EXP_FACTORS; i++)
+        p = vec_fma(p, r, vec_all(exp_factors[i]));
+    return (struct power){n, r, p};
+}
+
+/* For x up to 0. */
+INLINE vec fused_exp(vec x)
+{
+    const struct power e = fused_power(x);
+    const vec one = vec_all(1.0f), fraction = vec_fma(vec_fma(e.p, e.r, one), e.r, one);
+
+    return vec_select(x < exp_normal_min, vec_all(0.0f), times_power_of_2(fraction, e.n));
+}
+
+/* d / (d + 2) with d = e^2|x| - 1, which does not cancel near zero if it is summed in this order.
+ * Within 3 units in the last place. */
+INLINE vec fused_tanh(vec x)
+{
+    const vec magnitude = (vec)((vec_mask)x & INT32_MAX);
+    const struct power e = fused_power(vec_min(vec_all(20.0f), magnitude + magnitude));
+    const vec scale = times_power_of_2(vec_all(1.0f), e.n);
+    const vec d = vec_fma(scale, vec_fma(e.p, e.r * e.r, e.r), scale - 1.0f);
+
+    return (vec)((vec_mask)(d / (d + 2.0f)) | ((vec_mask)x & INT32_MIN));
 }
 
 #endif

@@ -12,7 +12,8 @@
 #include "../base/sizes.h"
 #include "lanes.h"
 
-enum { STRIP_ROWS = 32 }; /* the strips side by side then read each cache line once */
+enum { STRIP_ROWS = 32 };     /* the strips side by side then read each cache line once */
+enum { WIDE_STRIP_ROWS = 4 }; /* more would compete for the sets of the first-level cache */
 
 struct columns {
     struct range rows;
@@ -51,6 +52,57 @@ HOT void each_strip(struct columns c, strip_fn *fn, const void *job)
         else if (i < c.samples)
             fn(job, (struct strip){row, end, 1, i, c.stride, c.samples - i, false});
     }
+}
+
+/*
+ * Fast math adds up a column in LANES partial sums, so that a lone sample's additions do not wait
+ * for each other.  For that, LANES rows count as one, of LANES times as many samples: an array with
+ * a number for each sample becomes (LANES, samples).  The rows must be adjacent.
+ */
+HOT void each_wide_strip(size_t rows, size_t samples, strip_fn *fn, const void *job)
+{
+    const size_t width = LANES * samples, whole = rows / LANES, rest = rows % LANES * samples;
+    size_t row = 0;
+
+    for (; row + WIDE_STRIP_ROWS <= whole; row += WIDE_STRIP_ROWS) {
+        for (size_t i = 0; i < width; i += VEC)
+            fn(job, (struct strip){row, row + WIDE_STRIP_ROWS, 1, i, width, VEC, false});
+    }
+    for (size_t i = 0; row < whole && i < width; i += VEC)
+        fn(job, (struct strip){row, whole, 1, i, width, VEC, false});
+    for (size_t i = 0; i < rest; i += VEC)
+        fn(job, (struct strip){whole, whole + 1, 1, i, width, vec_count(rest, i), false});
+}
+
+/* What lies below that row in the next strips. */
+INLINE void wide_prefetch(struct strip s, const float *matrix, size_t row)
+{
+    prefetch((uintptr_t)matrix + ((row + WIDE_STRIP_ROWS) * s.stride + s.sample) * sizeof(float));
+}
+
+/* Leaves each sample's sum in the first row of an array (LANES, samples). */
+INLINE void wide_sum(float *array, size_t samples)
+{
+    for (size_t half = LANES / 2 * samples; half >= samples; half /= 2) {
+        for (size_t i = 0; i < half; i++)
+            array[i] += array[half + i];
+    }
+}
+
+/* Likewise its largest number. */
+INLINE void wide_max(float *array, size_t samples)
+{
+    for (size_t half = LANES / 2 * samples; half >= samples; half /= 2) {
+        for (size_t i = 0; i < half; i++)
+            array[i] = array[half + i] > array[i] ? array[half + i] : array[i];
+    }
+}
+
+/* Copies the first row of such an array to the others. */
+INLINE void wide_repeat(float *array, size_t samples)
+{
+    for (size_t done = samples; done < LANES * samples; done *= 2)
+        memcpy(array + done, array, done * sizeof *array);
 }
 
 INLINE vec strip_load(struct strip s, const float *matrix, size_t row)

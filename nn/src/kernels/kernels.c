@@ -83,6 +83,17 @@ HOT void scaled_tanh(vec x[WAYS], float value)
     EACH_WAY x[k] *= value;
 }
 
+HOT void fast_tanh(vec x[WAYS], const vec unused[WAYS], float value)
+{
+    (void)unused;
+    EACH_WAY x[k] = fused_tanh(x[k]) * value;
+}
+
+static void fast_tanh_forward(float *y, const float *x, float value, size_t count)
+{
+    map((struct operands){y, x, x, value}, count, fast_tanh);
+}
+
 HOT void scaled_tanh_slope(vec dy[WAYS], const vec y[WAYS], float value)
 {
     EACH_WAY dy[k] *= value - y[k] * (y[k] * (1.0f / value));
@@ -203,9 +214,9 @@ static void multiply(float *restrict y, const float *a, const float *b, size_t c
 const struct kernels KERNELS = {
     .name = STRING_OF(KERNELS),
     .forward = {relu_forward, leaky_relu_forward, sigmoid_forward, scaled_tanh_forward,
-                gelu_forward, silu_forward},
+                gelu_forward, silu_forward, fast_tanh_forward},
     .backward = {relu_backward, leaky_relu_backward, sigmoid_backward, scaled_tanh_backward,
-                 gelu_backward, silu_backward},
+                 gelu_backward, silu_backward, scaled_tanh_backward},
     .magnitude = magnitude,
     .exponential = exponential,
     .add = add,

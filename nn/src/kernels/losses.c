@@ -3,6 +3,7 @@
 #include "losses.h"
 
 #include "../base/elementary.h"
+#include "approx.h"
 #include "columns.h"
 #include "kernels.h"
 
@@ -519,5 +520,73 @@ static void softmax_backward(const struct outputs *outputs, const float *dy)
     each_class(&job, all_classes(&job), write_dx);
 }
 
-const struct losses FOR_ISA(losses) = {
-    .gradient = gradient, .softmax = softmax, .softmax_backward = softmax_backward};
+/* ---------- softmax with fast math ---------- */
+
+struct wide_softmax {
+    const float *x;
+    float *y;
+    float *largest, *sums; /* (LANES, count) */
+};
+
+HOT void raise_largest(const void *arg, struct strip s)
+{
+    const struct wide_softmax *job = arg;
+    vec largest = strip_of_samples(s, job->largest);
+
+    EACH_ROW (s)
+        largest = vec_max(strip_load(s, job->x, row), largest);
+    strip_store(s, job->largest, 0, largest);
+}
+
+HOT void write_powers(const void *arg, struct strip s)
+{
+    const struct wide_softmax *job = arg;
+    const vec largest = strip_of_samples(s, job->largest);
+    struct total sums = total_load(s, job->sums);
+
+    EACH_ROW (s) {
+        const vec power = fused_exp(strip_load(s, job->x, row) - largest);
+
+        wide_prefetch(s, job->x, row);
+        strip_store(s, job->y, row, power);
+        total_add(s, &sums, power);
+    }
+    total_store(s, job->sums, sums);
+}
+
+/* The inverses are in the place of the sums. */
+HOT void scale_powers(const void *arg, struct strip s)
+{
+    const struct wide_softmax *job = arg;
+    const vec inverse = strip_of_samples(s, job->sums);
+
+    EACH_ROW (s)
+        strip_store(s, job->y, row, strip_load(s, job->y, row) * inverse);
+}
+
+static void fast_softmax(float *y, const float *x, size_t classes, size_t count, float *scratch)
+{
+    struct wide_softmax job = {.x = x};
+
+    assert(classes >= LANES);
+    job.y = y;
+    job.largest = scratch;
+    job.sums = scratch + LANES * count;
+    memcpy(job.largest, x, LANES * count * sizeof *x);
+    each_wide_strip(classes, count, raise_largest, &job);
+    wide_max(job.largest, count);
+    wide_repeat(job.largest, count);
+
+    memset(job.sums, 0, LANES * count * sizeof *job.sums);
+    each_wide_strip(classes, count, write_powers, &job);
+    wide_sum(job.sums, count);
+    for (size_t i = 0; i < count; i++)
+        job.sums[i] = 1.0f / job.sums[i];
+    wide_repeat(job.sums, count);
+    each_wide_strip(classes, count, scale_powers, &job);
+}
+
+const struct losses FOR_ISA(losses) = {.gradient = gradient,
+                                       .softmax = softmax,
+                                       .fast_softmax = fast_softmax,
+                                       .softmax_backward = softmax_backward};

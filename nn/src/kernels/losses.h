@@ -3,7 +3,7 @@
 #define NN_SRC_LOSSES_H
 
 /* The losses and softmax, compiled once for each instruction set.  Each sample's sums go class
- * after class. */
+ * after class, except in fast_softmax. */
 #include "nn/nn.h"
 
 enum { LOSS_SAMPLES_MAX = 128 };
@@ -25,6 +25,10 @@ struct losses {
     size_t (*gradient)(const struct nn_loss *loss, const struct outputs *job, double *losses);
 
     void (*softmax)(const struct outputs *job);
+
+    /* The softmax of fast math, for any number of samples.  x and y are (classes, count), and the
+     * scratch is (2, LANES, count). */
+    void (*fast_softmax)(float *y, const float *x, size_t classes, size_t count, float *scratch);
 
     /* `output` is that of the softmax, and dy has its shape.  The result is dx. */
     void (*softmax_backward)(const struct outputs *job, const float *dy);

@@ -209,12 +209,48 @@ HOT void write_y(const void *arg, struct strip s)
     }
 }
 
-static void layer_forward(const struct layer_norm *job)
+static void sum_in_order(const struct layer_norm *job)
 {
     memset(job->mean, 0, job->count * sizeof *job->mean);
     memset(job->inverse, 0, job->count * sizeof *job->inverse);
     each_value(job, add_shares);
     each_value(job, add_distances);
+}
+
+HOT void add_values(const void *arg, struct strip s)
+{
+    const struct layer_norm *job = arg;
+    struct total sums = total_load(s, job->mean);
+
+    EACH_ROW (s)
+        total_add(s, &sums, strip_load(s, job->x, row));
+    total_store(s, job->mean, sums);
+}
+
+static void sum_in_parts(const struct layer_norm *job)
+{
+    const size_t count = job->count;
+    const struct layer_norm wide = {
+        .x = job->x, .mean = job->sums, .inverse = job->sums + LANES * count};
+
+    memset(job->sums, 0, 2 * LANES * count * sizeof *job->sums);
+    each_wide_strip(job->values, count, add_values, &wide);
+    wide_sum(wide.mean, count);
+    for (size_t i = 0; i < count; i++)
+        wide.mean[i] /= (float)job->values;
+    wide_repeat(wide.mean, count);
+    each_wide_strip(job->values, count, add_distances, &wide);
+    wide_sum(wide.inverse, count);
+    memcpy(job->mean, wide.mean, count * sizeof *job->mean);
+    memcpy(job->inverse, wide.inverse, count * sizeof *job->inverse);
+}
+
+static void layer_forward(const struct layer_norm *job)
+{
+    if (job->has_partial_sums)
+        sum_in_parts(job);
+    else
+        sum_in_order(job);
     for (size_t i = 0; i < job->count; i++)
         job->inverse[i] = inverse_deviation((double)job->inverse[i] / (double)job->values);
     each_value(job, write_y);

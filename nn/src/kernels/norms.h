@@ -4,9 +4,10 @@
 
 /*
  * The loops of the norms, compiled once for each instruction set.  A sum along a row has the order
- * of `struct dots`, and a sum down a sample's column goes value after value.
+ * of `struct dots`, and a sum down a sample's column goes value after value, except with fast math.
  */
 #include <math.h>
+#include <stdbool.h>
 #include <stddef.h>
 
 static inline float inverse_deviation(double variance)
@@ -33,11 +34,12 @@ struct layer_norm {
     const float *weight, *bias; /* (values); bias may be NULL */
     float *mean, *inverse;      /* (count): forward writes them, and backward reads them */
     float *y;
+    bool has_partial_sums; /* in the forward pass; see each_wide_strip */
+    float *sums;           /* (2, count), or with partial sums (2, LANES, count); is clobbered */
 
     /* Backward.  Any result may be NULL. */
     const float *dy;
     float *dx, *weight_gradient, *bias_gradient;
-    float *sums; /* (2, count), is clobbered */
 };
 
 struct norms {

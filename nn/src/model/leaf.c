@@ -46,7 +46,7 @@ struct nn_scratch {
     const struct nn_pool *pool;
     struct slices slices;
     const float *last_outputs;
-    float *outputs; /* for nn_infer where a softmax is last; or NULL */
+    float *outputs; /* for nn_infer where a softmax is last, followed by its scratch; or NULL */
 };
 
 static void lay_out_inference(struct nn_scratch *scratch)
@@ -79,7 +79,7 @@ static int open_scratch(struct nn_scratch **out, const struct nn_model *model, s
     scratch->arena =
         nn_floats(scratch->layout.floats + plan_workspace(&model->plan, scratch->samples_max));
     if (model->plan.fuses_last)
-        scratch->outputs = nn_floats(model->outputs * samples_max);
+        scratch->outputs = nn_floats((model->outputs + 2 * PARTIAL_SUMS) * samples_max);
     if (scratch->arena == NULL || (model->plan.fuses_last && scratch->outputs == NULL) ||
         nn_scratch_reserve_evaluation(scratch, samples_max) < 0) {
         nn_scratch_free(scratch);
@@ -402,10 +402,12 @@ const float *nn_infer(struct nn_scratch *scratch, const float *weights,
     if (!scratch->model->plan.fuses_last)
         return output;
     const struct op *op = graph->loss.kind == NN_BCE ? &op_pointwise : &op_softmax;
-    op->forward(&(struct op_pass){.node = &graph->nodes[graph->count - 1],
-                                  .count = batch->count,
-                                  .x = {output},
-                                  .y = scratch->outputs});
+    op->forward(
+        &(struct op_pass){.node = &graph->nodes[graph->count - 1],
+                          .count = batch->count,
+                          .x = {output},
+                          .y = scratch->outputs,
+                          .scratch = scratch->outputs + scratch->model->outputs * batch->count});
     return scratch->outputs;
 }
 

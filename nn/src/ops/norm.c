@@ -405,6 +405,7 @@ static struct layer_norm layer_norm_of(const struct op_pass *pass)
                                .y = pass->y,
                                .dy = pass->dy,
                                .dx = pass->dx[0],
+                               .has_partial_sums = op_has_partial_sums(node),
                                .sums = pass->scratch};
 }
 
@@ -433,6 +434,6 @@ static bool layer_backward(const struct op_pass *pass)
 
 const struct op op_layer_norm = {.reads = OP_READS_X,
                                  .keep = two_a_sample,
-                                 .scratch = two_a_sample,
+                                 .scratch = op_sums_scratch,
                                  .forward = layer_forward,
                                  .backward = layer_backward};

@@ -78,9 +78,34 @@ struct op {
 extern const struct op op_dense, op_conv, op_max_pool, op_avg_pool, op_pointwise, op_curved,
     op_softmax, op_dropout, op_batch_norm, op_layer_norm, op_normalize, op_add, op_concat;
 
+/* y = activation(x), for a node that is one; y may be x. */
+void op_activate(const struct node *node, float *y, const float *x, size_t count);
+
 /* y = activation(y), dy = dy activation'(y): for an op's own output, tile by tile if it likes. */
 void tail_forward(const struct tail *tail, float *y, size_t count);
 void tail_backward(const struct tail *tail, const float *y, float *dy, size_t count);
+
+/* May the node round differently from release 0.8.0? */
+static inline bool op_is_fast(const struct node *node)
+{
+    return node->fast_math && !node->math_0_8;
+}
+
+/* LANES of kernels/lanes.h.  With fewer values, adding up the parts costs more than they save. */
+enum { PARTIAL_SUMS = 16, PARTIAL_SUMS_VALUES_MIN = 128 };
+
+/* Does the forward pass of a softmax or a layer norm add up a sample in PARTIAL_SUMS parts? */
+static inline bool op_has_partial_sums(const struct node *node)
+{
+    return op_is_fast(node) && shape_size(node->in) >= PARTIAL_SUMS_VALUES_MIN;
+}
+
+/* The scratch of those two: two sums for each sample. */
+static inline size_t op_sums_scratch(const struct node *node, const struct tail *tail, size_t count)
+{
+    (void)tail;
+    return 2 * count * (op_has_partial_sums(node) ? PARTIAL_SUMS : 1);
+}
 
 /* Are dy and x of a dense or conv node so small that its gradient must be finite? */
 bool op_gradient_is_bounded(const struct op_pass *pass);

@@ -8,22 +8,28 @@
 static_assert((int)NN_LEAKY_RELU - (int)NN_RELU == (int)ACT_LEAKY_RELU, "one order");
 static_assert((int)NN_SILU - (int)NN_RELU == (int)ACT_SILU, "one order");
 
-static void activate(const struct node *node, float *y, const float *x, size_t count)
+static size_t activation_of(const struct node *node)
 {
-    kernels_best()->forward[node->layer.kind - NN_RELU](y, x, (float)node->layer.value, count);
+    if (node->layer.kind == NN_TANH && op_is_fast(node))
+        return ACT_FAST_TANH;
+    return node->layer.kind - NN_RELU;
+}
+
+void op_activate(const struct node *node, float *y, const float *x, size_t count)
+{
+    kernels_best()->forward[activation_of(node)](y, x, (float)node->layer.value, count);
 }
 
 static void turn_back(const struct node *node, float *dx, const float *dy, const float *by,
                       size_t count)
 {
-    kernels_best()->backward[node->layer.kind - NN_RELU](dx, dy, by, (float)node->layer.value,
-                                                         count);
+    kernels_best()->backward[activation_of(node)](dx, dy, by, (float)node->layer.value, count);
 }
 
 void tail_forward(const struct tail *tail, float *y, size_t count)
 {
     if (tail->activation != NULL)
-        activate(tail->activation, y, y, count);
+        op_activate(tail->activation, y, y, count);
 }
 
 void tail_backward(const struct tail *tail, const float *y, float *dy, size_t count)
@@ -37,7 +43,7 @@ static void forward_values(const void *arg, struct part part)
     const struct op_pass *pass = arg;
     const size_t count = part.end - part.first;
 
-    activate(pass->node, pass->y + part.first, pass->x[0] + part.first, count);
+    op_activate(pass->node, pass->y + part.first, pass->x[0] + part.first, count);
 }
 
 static void forward(const struct op_pass *pass)

@@ -17,6 +17,11 @@ static struct outputs outputs_of(const struct op_pass *pass, const float *from, 
 
 static void forward(const struct op_pass *pass)
 {
+    if (op_has_partial_sums(pass->node)) {
+        losses_best()->fast_softmax(pass->y, pass->x[0], shape_size(pass->node->out), pass->count,
+                                    pass->scratch);
+        return;
+    }
     for (size_t first = 0; first < pass->count; first += LOSS_SAMPLES_MAX) {
         const struct outputs outputs = outputs_of(pass, pass->x[0], pass->y, first);
 
@@ -34,4 +39,5 @@ static bool backward(const struct op_pass *pass)
     return true;
 }
 
-const struct op op_softmax = {.reads = OP_READS_Y, .forward = forward, .backward = backward};
+const struct op op_softmax = {
+    .reads = OP_READS_Y, .scratch = op_sums_scratch, .forward = forward, .backward = backward};
