@@ -159,6 +159,22 @@ void net_draw_fast(struct net *net, uint64_t seed)
     net->description.loss.kind = NN_MSE;
 }
 
+void net_draw_joins(struct net *net, uint64_t seed)
+{
+    struct dice dice = {.seed = seed};
+    const struct nn_shape input = {1 + throw(&dice, 2), 4, 4};
+
+    *net = (struct net){.description = {.input = input, .layers = net->layers}};
+    add_layer(net, (struct nn_layer){.kind = NN_LAYER_NORM});
+    for (int i = 0; i < 7; i++) {
+        if (throw(&dice, 3) > 0)
+            add_layer(net, draw_plain(&dice, shape_of(net, net->description.count - 1)));
+        draw_branch(&dice, net);
+    }
+    add_layer(net, (struct nn_layer){.kind = NN_DENSE, .units = 3});
+    net->description.loss.kind = NN_MSE;
+}
+
 static void print_pair(const char *key, const uint32_t pair[2], FILE *out)
 {
     if (pair[0] != 0 || pair[1] != 0)

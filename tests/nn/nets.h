@@ -23,6 +23,9 @@ void net_draw(struct net *net, uint64_t seed);
 /* Likewise, with fast math and convolutions that are wide enough to use it. */
 void net_draw_fast(struct net *net, uint64_t seed);
 
+/* Likewise, mostly of adds and concats, on images whose channels fill whole cache lines. */
+void net_draw_joins(struct net *net, uint64_t seed);
+
 /* As nn_model_open reads it, in one line. */
 void net_print(const struct nn_description *description, FILE *out);
 

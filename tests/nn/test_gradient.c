@@ -15,7 +15,7 @@
 #include <math.h>
 #include <string.h>
 
-enum { BATCH_MAX = 33, PARAMETERS_MAX = 16384, OUTPUTS_MAX = 64, COMPARED_MAX = 50, NETS = 100 };
+enum { BATCH_MAX = 33, PARAMETERS_MAX = 16384, OUTPUTS_MAX = 160, COMPARED_MAX = 50, NETS = 100 };
 
 struct rig {
     struct ref_net ref;
@@ -318,6 +318,41 @@ START_TEST(gradient__random_networks)
 }
 END_TEST
 
+/* The plan leaves the gradients of a join's inputs in its own, and must not let one change another.
+ */
+START_TEST(gradient__joins_that_share_memory)
+{
+    for (uint64_t seed = 0; seed < 5 * NETS; seed++) {
+        struct net net;
+        struct rig rig;
+        struct nn_result result;
+
+        net_draw_joins(&net, seed);
+        rig_open(&rig, &net.description, 5, seed);
+        rig.batch.count = 2 + seed % 4; /* also fewer samples than the scratch is laid out for */
+        nn_gradient(rig.scratch, rig.weights, &rig.batch, rig.gradient, &result);
+        check_unfused(&rig, net.description, seed);
+        rig_close(&rig);
+    }
+}
+END_TEST
+
+/* The samples are large enough for partial sums, and do not fill their last vector. */
+START_TEST(gradient__fast_math)
+{
+    static const struct nn_layer layers[] = {
+        {.kind = NN_LAYER_NORM}, {.kind = NN_TANH, .value = 4.0}, {.kind = NN_SOFTMAX},
+        {.kind = NN_LAYER_NORM}, {.kind = NN_DENSE, .units = 3},  {.kind = NN_DENSE, .units = 131},
+        {.kind = NN_SOFTMAX}};
+    static const size_t batches[] = {1, 2, 7, BATCH_MAX};
+    const struct nn_description description = {
+        .input = {3, 7, 7}, .layers = layers, .count = 7, .fast_math = true};
+
+    for (size_t i = 0; i < sizeof batches / sizeof *batches; i++)
+        check_net(&description, batches[i], i);
+}
+END_TEST
+
 static const struct nn_layer small_layers[] = {
     {.kind = NN_DENSE, .units = 9}, {.kind = NN_RELU}, {.kind = NN_DENSE, .units = 4}};
 static const struct nn_description small = {.input = {6, 1, 1}, .layers = small_layers, .count = 3};
@@ -508,6 +543,8 @@ int main(void)
         gradient__every_loss,
         gradient__a_last_softmax,
         gradient__random_networks,
+        gradient__joins_that_share_memory,
+        gradient__fast_math,
         gradient__is_the_sum_over_samples,
         gradient__first_of_equals_is_the_answer,
         gradient__a_sigmoid_is_right_on_its_targets_side,

@@ -210,20 +210,13 @@ START_TEST(fingerprint__does_not_depend_on_openblas)
 }
 END_TEST
 
-/* One or two images take other paths through the transforms and products than five do.  Only
- * fast-0.8 evaluates such small images in tiles. */
-START_TEST(leaf__fast_math_gives_a_lone_image_the_bits_of_a_batch)
+static void check_lone_sample(const char *text)
 {
     enum { COUNT = 5 };
-    static const char fast[] =
-        "{\"input\":[17,11,9],\"math\":\"fast-0.8\",\"layers\":["
-        "{\"conv\":20,\"kernel\":3,\"pad\":1},"
-        "{\"conv\":100,\"kernel\":3},{\"max_pool\":2},{\"conv\":90,\"kernel\":3,\"pad\":1},"
-        "{\"conv\":20,\"kernel\":3,\"pad\":1}],\"loss\":\"mse\"}";
     struct nn_scratch *work;
 
     nn_thread_init();
-    ck_assert_int_eq(nn_model_open(&model, fast, strlen(fast), NULL), 0);
+    ck_assert_int_eq(nn_model_open(&model, text, strlen(text), NULL), 0);
     ck_assert_int_eq(nn_scratch_open_inference(&work, model, COUNT), 0);
     weights = nn_floats(model->parameters);
     nn_model_init(model, 7, weights);
@@ -245,6 +238,26 @@ START_TEST(leaf__fast_math_gives_a_lone_image_the_bits_of_a_batch)
     nn_floats_free(x);
     nn_scratch_free(work);
     close_all();
+}
+
+/* One or two images take other paths through the transforms and products than five do.  Only
+ * fast-0.8 evaluates such small images in tiles. */
+START_TEST(leaf__fast_math_gives_a_lone_image_the_bits_of_a_batch)
+{
+    static const char fast[] =
+        "{\"input\":[17,11,9],\"math\":\"fast-0.8\",\"layers\":["
+        "{\"conv\":20,\"kernel\":3,\"pad\":1},"
+        "{\"conv\":100,\"kernel\":3},{\"max_pool\":2},{\"conv\":90,\"kernel\":3,\"pad\":1},"
+        "{\"conv\":20,\"kernel\":3,\"pad\":1}],\"loss\":\"mse\"}";
+
+    check_lone_sample(fast);
+}
+END_TEST
+
+START_TEST(leaf__partial_sums_give_a_lone_sample_the_bits_of_a_batch)
+{
+    check_lone_sample(
+        "{\"input\":[333],\"layers\":[\"layer_norm\",\"tanh\",\"softmax\"],\"loss\":\"mse\"}");
 }
 END_TEST
 
@@ -361,10 +374,56 @@ START_TEST(plan__shortcuts_share_one_gated_gradient)
 }
 END_TEST
 
+START_TEST(plan__joins_copy_no_gradient)
+{
+    static const char joins[] = "{\"input\":[16],\"layers\":[{\"dense\":16,\"name\":\"a\"},{"
+                                "\"dense\":16},{\"add\":\"a\",\"name\":\"b\"},"
+                                "{\"dense\":7},{\"concat\":\"b\"},{\"dense\":32,\"name\":\"c\"},{"
+                                "\"dense\":16},{\"concat\":\"c\"}],\"loss\":\"mse\"}";
+    struct nn_model *network;
+    struct layout layout;
+
+    ck_assert_int_eq(nn_model_open(&network, joins, strlen(joins), NULL), 0);
+    plan_layout(&layout, &network->plan, 8);
+    ck_assert_uint_eq(layout.dy[0], layout.dy[2]);
+    ck_assert_uint_eq(layout.dy[1], layout.dy[2]);
+    ck_assert(!network->plan.steps[4].hands_on_dy[1]); /* it would start within a cache line */
+    ck_assert_uint_eq(layout.dy[5], layout.dy[7]);
+    ck_assert_uint_eq(layout.dy[6], layout.dy[7]);
+    ck_assert_uint_eq(network->plan.steps[5].dy_skip, 16);
+    nn_model_free(network);
+}
+END_TEST
+
+/* In the backward pass, the first add is followed by a convolution that adds to the shortcut's
+ * gradient while it reads its own.  Between the second add and its inputs, another step writes a
+ * gradient. */
+START_TEST(plan__an_add_copies_a_gradient_that_would_change_too_soon)
+{
+    static const char joins[] =
+        "{\"input\":[4,4],\"layers\":[{\"conv\":2,\"kernel\":1,\"name\":\"a\"},{\"conv\":2,"
+        "\"kernel\":1},"
+        "{\"add\":\"a\",\"name\":\"b\"},{\"silu\":true,\"name\":\"c\"},{\"gelu\":true,\"from\":"
+        "\"b\",\"name\":\"d\"},"
+        "{\"add\":\"b\",\"from\":\"c\"},{\"concat\":\"d\"}],\"loss\":\"mse\"}";
+    struct nn_model *network;
+    struct layout layout;
+
+    ck_assert_int_eq(nn_model_open(&network, joins, strlen(joins), NULL), 0);
+    plan_layout(&layout, &network->plan, 8);
+    ck_assert_uint_ne(layout.dy[0], layout.dy[1]);
+    ck_assert_uint_ne(layout.dy[2], layout.dy[3]);
+    nn_model_free(network);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
         plan__shortcuts_share_one_gated_gradient,
+        plan__joins_copy_no_gradient,
+        plan__an_add_copies_a_gradient_that_would_change_too_soon,
+        leaf__partial_sums_give_a_lone_sample_the_bits_of_a_batch,
         leaf__bits_do_not_depend_on_place,
         leaf__threads_in_parallel_give_the_bits_of_one,
         leaf__fast_math_gives_a_lone_image_the_bits_of_a_batch,
