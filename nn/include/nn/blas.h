@@ -65,6 +65,10 @@ void nn_multiply(const struct nn_products *products);
 /* Whether the bits of a C of this size may also vary with lda, ldb and ldc, as those of gemv do. */
 bool nn_multiply_depends_on_strides(size_t m, size_t n);
 
+/* Unless they depend on strides, the bits of a product with at most so many vectors stay the same
+ * if its longer side is cut into parts, provided that each part is longer than this. */
+enum { NN_FEW_VECTORS_MAX = 8 };
+
 /* Like nn_product_fingerprint, for the further calls that nn_multiply uses. */
 int nn_multiply_fingerprint(uint64_t *out);
 

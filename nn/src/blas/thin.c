@@ -25,6 +25,7 @@ enum {
     ROW_COLUMNS_MIN = 1024,         /* the CPU's own prefetching follows such rows */
     BAND_ROWS = 512,                /* of A, which stay in the cache for all columns */
     COPY_ROWS_MIN = 24,             /* with so many, an aligned copy of the panel pays */
+    DOT_ROWS = 4,
     DOT_VECTORS_MAX = VEC / 2,
     DOT_TERMS_PER_VECTOR = 8, /* shorter dots spend their time adding the lanes */
     DOT_AHEAD_LEN_MIN = 4096,
@@ -239,11 +240,13 @@ INLINE void multiply_panel(const struct product *product, const struct part *par
                         .terms = part->terms,
                         .last_lanes = part->columns - (wide - 1) * VEC,
                         .adds = product->adds || part->first > 0};
+    const bool is_packed = product->k == part->terms && tile.b_row == wide * VEC &&
+                           (uintptr_t)tile.b % sizeof(vec) == 0;
     size_t end = part->top + part->rows;
 
     if (product->is_symmetric)
         end = size_min(end, part->left + part->columns);
-    if (product->of_b.column != 1 || part->rows >= COPY_ROWS_MIN) {
+    if (product->of_b.column != 1 || (part->rows >= COPY_ROWS_MIN && !is_packed)) {
         copy_panel(product, part, wide * VEC, panel);
         tile.b = panel;
         tile.b_row = wide * VEC;
@@ -259,7 +262,8 @@ INLINE void multiply_panel(const struct product *product, const struct part *par
     }
 }
 
-/* Adds these rows of B, each times its element of A, to the only row of C. */
+/* Adds these rows of B, each times its element of A, to the only row of C.  It rounds as a tile
+ * does. */
 INLINE void add_rows(struct product product, size_t first, size_t terms)
 {
     const size_t whole = product.n - product.n % VEC, b_row = product.of_b.row;
@@ -269,14 +273,16 @@ INLINE void add_rows(struct product product, size_t first, size_t terms)
     vec factors[STREAMED_TERMS];
 
     UNROLL
-    for (size_t t = 0; t < terms; t++)
-        factors[t] = vec_all(product.a[(first + t) * product.of_a.column]);
+    for (size_t t = 0; t < STREAMED_TERMS; t++)
+        factors[t] = vec_all(t < terms ? product.a[(first + t) * product.of_a.column] : 0);
     for (size_t j = 0; j < whole; j += VEC) {
         vec sum = vec_all(0);
 
         UNROLL
-        for (size_t t = 0; t < terms; t++)
-            sum = vec_fma(factors[t], vec_load(b + t * b_row + j), sum);
+        for (size_t t = 0; t < STREAMED_TERMS; t++) {
+            if (t < terms)
+                sum = vec_fma(factors[t], vec_load(b + t * b_row + j), sum);
+        }
         vec_store(product.c + j, adds ? sum + vec_load(product.c + j) : sum);
     }
     if (whole == product.n)
@@ -284,7 +290,6 @@ INLINE void add_rows(struct product product, size_t first, size_t terms)
     real *last = product.c + whole;
     vec sum = vec_all(0);
 
-    UNROLL
     for (size_t t = 0; t < terms; t++)
         sum = vec_fma(factors[t], vec_load_some(b + t * b_row + whole, mask), sum);
     vec_store_some(last, mask, adds ? sum + vec_load_some(last, mask) : sum);
@@ -296,8 +301,8 @@ static void multiply_row(const struct product *product)
 
     for (; first + STREAMED_TERMS <= product->k; first += STREAMED_TERMS)
         add_rows(*product, first, STREAMED_TERMS);
-    for (; first < product->k; first++)
-        add_rows(*product, first, 1);
+    if (first < product->k)
+        add_rows(*product, first, product->k - first);
 }
 
 /* The rows of C must be contiguous. */
@@ -352,8 +357,8 @@ static void multiply_tiles_transposed(const struct product *product, real *panel
 /* ---------- dots ---------- */
 
 /* Here and below, the rows of A and the columns of B are contiguous. */
-INLINE void add_products(const struct product *product, size_t at, lane_mask mask,
-                         vec sums[ROWS_MAX][WIDE], struct shape shape)
+INLINE void add_products(const struct product *product, size_t at, lane_mask mask, vec *sums,
+                         struct shape shape)
 {
     const size_t group_len = shape.rows * product->of_a.row * sizeof(real);
     vec columns[WIDE];
@@ -367,36 +372,52 @@ INLINE void add_products(const struct product *product, size_t at, lane_mask mas
         const vec terms = vec_load_some(row, mask);
 
         if (shape.rows > 1)
-            prefetch((uintptr_t)row + size_max(group_len, DOT_AHEAD_LEN_MIN));
+            prefetch_near((uintptr_t)row + size_max(group_len, DOT_AHEAD_LEN_MIN));
         UNROLL
         for (size_t j = 0; j < shape.wide; j++)
-            sums[i][j] = vec_fma(terms, columns[j], sums[i][j]);
+            sums[i * shape.wide + j] = vec_fma(terms, columns[j], sums[i * shape.wide + j]);
+    }
+}
+
+/* The lanes are the group's elements of C from `first` on, row by row. */
+INLINE void store_dots(const struct product *product, vec dots, size_t first, size_t lanes,
+                       struct shape shape)
+{
+    const struct strides of_c = product->of_c;
+
+    if (of_c.row == shape.wide && (shape.wide == 1 || of_c.column == 1)) {
+        const lane_mask mask = first_lanes(lanes);
+        real *to = product->c + first;
+
+        vec_store_some(to, mask, dots + (product->adds ? vec_load_some(to, mask) : vec_all(0)));
+        return;
+    }
+    UNROLL
+    for (size_t lane = 0; lane < lanes; lane++) {
+        const size_t i = (first + lane) / shape.wide, j = (first + lane) % shape.wide;
+        real *to = product->c + i * of_c.row + j * of_c.column;
+
+        *to = dots[lane] + (product->adds ? *to : 0);
     }
 }
 
 INLINE void run_dots(const struct product *product, struct shape shape)
 {
-    const size_t rest = product->k % VEC;
-    vec sums[ROWS_MAX][WIDE];
+    const size_t rest = product->k % VEC, count = shape.rows * shape.wide;
+    vec sums[DOT_ROWS * WIDE]; /* (rows, wide) */
 
     UNROLL
-    for (size_t i = 0; i < shape.rows; i++) {
-        UNROLL
-        for (size_t j = 0; j < shape.wide; j++)
-            sums[i][j] = vec_all(0);
-    }
+    for (size_t i = 0; i < count; i++)
+        sums[i] = vec_all(0);
     for (size_t at = 0; at < product->k - rest; at += VEC)
         add_products(product, at, first_lanes(VEC), sums, shape);
     if (rest > 0)
         add_products(product, product->k - rest, first_lanes(rest), sums, shape);
     UNROLL
-    for (size_t i = 0; i < shape.rows; i++) {
-        UNROLL
-        for (size_t j = 0; j < shape.wide; j++) {
-            real *to = product->c + i * product->of_c.row + j * product->of_c.column;
+    for (size_t first = 0; first < count; first += VEC) {
+        const size_t lanes = size_min(VEC, count - first);
 
-            *to = vec_sum(sums[i][j]) + (product->adds ? *to : 0);
-        }
+        store_dots(product, vec_sums(sums + first, lanes), first, lanes, shape);
     }
 }
 
@@ -420,12 +441,10 @@ INLINE void run_dot_rows(struct product group, size_t rows)
 
 static void run_all_dots(struct product rest)
 {
-    enum { ROWS = 4 };
-
     for (size_t rows; rest.m > 0; rest.m -= rows) {
-        rows = rest.m >= ROWS ? ROWS : 1;
-        if (rows == ROWS)
-            run_dot_rows(rest, ROWS);
+        rows = rest.m >= DOT_ROWS ? DOT_ROWS : 1;
+        if (rows == DOT_ROWS)
+            run_dot_rows(rest, DOT_ROWS);
         else
             run_dot_rows(rest, 1);
         rest.a += rows * rest.of_a.row;

@@ -13,7 +13,7 @@
 #include "nn/blas.h"
 
 /* With at most this many rows or columns, a kernel is fast for any orientation of the operands. */
-enum { THIN_VECTORS_MAX = 8 };
+enum { THIN_VECTORS_MAX = NN_FEW_VECTORS_MAX };
 
 /* As nn_multiply, in the caller's floating-point mode. */
 typedef void thin_fn(const struct nn_products *products);

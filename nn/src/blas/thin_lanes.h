@@ -50,6 +50,19 @@ INLINE lane_mask first_lanes(size_t count)
 {
     return (lane_mask)((1U << count) - 1);
 }
+
+/* Adds the lanes that are `distance` apart.  The lower lane of each pair gets the sum of a's two,
+ * and the upper one that of b's. */
+INLINE vec vec_fold(vec a, vec b, size_t distance)
+{
+    typedef int32_t words __attribute__((vector_size(sizeof(vec))));
+    const words idx = {0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15};
+    const int32_t apart = (int32_t)(distance * sizeof(real) / sizeof(int32_t));
+    const words own = idx | (((idx & apart) != 0) & 16);
+
+    return (vec)_mm512_permutex2var_ps((__m512)a, (__m512i)own, (__m512)b) +
+           (vec)_mm512_permutex2var_ps((__m512)a, (__m512i)(own ^ apart), (__m512)b);
+}
 #else
 enum { VEC = 32 / sizeof(real), REGISTERS = 16 };
 typedef real vec __attribute__((vector_size(32)));
@@ -73,6 +86,18 @@ INLINE lane_mask first_lanes(size_t count)
 
     return _mm256_cmpgt_epi32(_mm256_set1_epi32((int)words),
                               _mm256_setr_epi32(0, 1, 2, 3, 4, 5, 6, 7));
+}
+
+INLINE vec vec_fold(vec a, vec b, size_t distance)
+{
+    const __m256 x = (__m256)a, y = (__m256)b;
+
+    if (distance * sizeof(real) == 16)
+        return (vec)_mm256_blend_ps(x, y, 0xf0) + (vec)_mm256_permute2f128_ps(x, y, 0x21);
+    if (distance * sizeof(real) == 8)
+        return (vec)_mm256_blend_ps(x, y, 0xcc) + (vec)_mm256_shuffle_ps(x, y, 0x4e);
+    return (vec)_mm256_blend_ps(x, y, 0xaa) +
+           (vec)_mm256_permute_ps(_mm256_blend_ps(y, x, 0xaa), 0xb1);
 }
 #endif
 
@@ -102,34 +127,35 @@ INLINE vec vec_fma(vec a, vec b, vec sum)
     return sum;
 }
 
-/* Adds the upper half of the lanes to the lower half, until one lane is left. */
-INLINE real vec_sum(vec value)
+/* Lane i gets the sum of the lanes of values[i], for up to VEC values, which it overwrites.  Each
+ * sum adds the upper half of its lanes to the lower half, until one lane is left. */
+INLINE vec vec_sums(vec *values, size_t count)
 {
-    enum { HALF_LEN = 32, HALVES = sizeof(vec) / HALF_LEN };
-    typedef real half __attribute__((vector_size(HALF_LEN)));
-    typedef real quarter __attribute__((vector_size(16)));
-    const union {
-        vec whole;
-        half parts[HALVES];
-    } wide = {value};
-    const size_t last = HALVES - 1;
-    const union {
-        half whole;
-        quarter parts[2];
-    } narrow = {last > 0 ? wide.parts[0] + wide.parts[last] : wide.parts[0]};
-    const quarter sums = narrow.parts[0] + narrow.parts[1];
+    UNROLL
+    for (int level = __builtin_ctz(VEC) - 1; level >= 0; level--) {
+        const size_t distance = (size_t)1 << level;
 
-#if THIN_F64
-    return sums[0] + sums[1];
-#else
-    return (sums[0] + sums[2]) + (sums[1] + sums[3]);
-#endif
+        UNROLL
+        for (size_t i = 0; i < VEC / 2; i++) {
+            const size_t other = i + distance < count ? i + distance : i;
+
+            if (i < distance && i < count)
+                values[i] = vec_fold(values[i], values[other], distance);
+        }
+    }
+    return values[0];
 }
 
 /* The address may lie outside any object. */
 INLINE void prefetch(uintptr_t address)
 {
     __builtin_prefetch((const void *)address, 0, 2); /* NOLINT(performance-no-int-to-ptr) */
+}
+
+/* Likewise, into the first level of the cache. */
+INLINE void prefetch_near(uintptr_t address)
+{
+    __builtin_prefetch((const void *)address, 0, 3); /* NOLINT(performance-no-int-to-ptr) */
 }
 
 #endif
