@@ -23,7 +23,7 @@ struct strip {
     size_t part_len;  /* the span of its first panel */
     uint64_t untaken; /* a bit for each panel; 0: the strip is not offered to readers */
     uint64_t used_at; /* the pool's `reads` at its latest use */
-    uint32_t users;   /* threads that fill it or copy from it */
+    uint32_t users;   /* threads that fill it or have borrowed it */
     bool is_filled;
 };
 
@@ -161,32 +161,48 @@ static const char *fill(struct strip_pool *pool, struct strip *strip,
     return error;
 }
 
-static void copy_out(const struct strip *strip, const struct panel *panel, uint8_t *out)
-{
-    const size_t skipped = panel->offset - strip->panel.offset;
-    const size_t top = skipped / panel->stride, left = skipped % panel->stride;
-    const uint8_t *first = strip->bytes + top * strip->panel.row_len + left;
-
-    for (size_t row = 0; row < panel->rows; row++)
-        memcpy(out + row * panel->row_len, first + row * strip->panel.row_len, panel->row_len);
-}
-
-const char *strip_pool_read(struct strip_pool *pool, const struct strip_source *source,
-                            const struct panel *panel, size_t end, void *out)
+const char *strip_pool_borrow(struct strip_pool *pool, const struct strip_source *source,
+                              const struct panel *panel, size_t end, struct strip_loan *loan)
 {
     const struct strip_span span = strip_span_of(panel, source->is_by_columns);
     const bool has_gaps = source->is_by_columns || (panel->rows > 1 && span.len < panel->stride);
     const bool may_gain = pool && has_gaps && span.len < LONG_SPAN_LEN;
     struct strip *strip = may_gain ? acquire(pool, source, panel, end) : NULL;
 
+    *loan = (struct strip_loan){.strip = strip};
     if (!strip)
-        return source->read(source->context, panel, out);
-    const char *error = strip->is_filled ? NULL : fill(pool, strip, source);
-    if (!error)
-        copy_out(strip, panel, out);
+        return NULL;
+    const size_t skipped = panel->offset - strip->panel.offset;
+    const size_t top = skipped / panel->stride, left = skipped % panel->stride;
+
+    loan->stride = strip->panel.row_len;
+    loan->bytes = strip->bytes + top * loan->stride + left;
+    return strip->is_filled ? NULL : fill(pool, strip, source);
+}
+
+void strip_pool_return(struct strip_pool *pool, struct strip_loan *loan)
+{
+    if (!loan->strip)
+        return;
     pthread_mutex_lock(&pool->mutex);
-    strip->users--;
+    loan->strip->users--;
     pthread_mutex_unlock(&pool->mutex);
+    loan->strip = NULL;
+}
+
+const char *strip_pool_read(struct strip_pool *pool, const struct strip_source *source,
+                            const struct panel *panel, size_t end, void *out)
+{
+    struct strip_loan loan;
+    const char *error = strip_pool_borrow(pool, source, panel, end, &loan);
+
+    if (!loan.strip)
+        return source->read(source->context, panel, out);
+    for (size_t row = 0; row < panel->rows && !error; row++) {
+        memcpy((uint8_t *)out + row * panel->row_len, loan.bytes + row * loan.stride,
+               panel->row_len);
+    }
+    strip_pool_return(pool, &loan);
     return error;
 }
 

@@ -46,6 +46,19 @@ void strip_pool_free(struct strip_pool *pool);
 const char *strip_pool_read(struct strip_pool *pool, const struct strip_source *source,
                             const struct panel *panel, size_t end, void *out);
 
+/* A panel within its strip. */
+struct strip_loan {
+    struct strip *strip; /* NULL: there is none */
+    const uint8_t *bytes;
+    size_t stride;
+};
+
+/* Like strip_pool_read without the copy.  If the loan gets no strip, nothing was read.  Return the
+ * loan even after an error. */
+const char *strip_pool_borrow(struct strip_pool *pool, const struct strip_source *source,
+                              const struct panel *panel, size_t end, struct strip_loan *loan);
+void strip_pool_return(struct strip_pool *pool, struct strip_loan *loan);
+
 /* Forgets the strips of an owner that will read no more. */
 void strip_pool_drop(struct strip_pool *pool, const void *owner);
 

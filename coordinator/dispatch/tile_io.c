@@ -3,6 +3,7 @@
 
 #include <blocks/elements.h>
 #include <blocks/ops/op.h>
+#include <cluster/util/numbers.h>
 
 #include <assert.h>
 #include <stdlib.h>
@@ -15,6 +16,7 @@ static void release_cached(struct tile_io *io, enum block_side side)
     if (io->cached[side])
         read_cache_release(io->cache, io->cached[side]);
     io->cached[side] = NULL;
+    strip_pool_return(io->strips, &io->loans[side]);
 }
 
 void tile_io_close(struct tile_io *io)
@@ -111,7 +113,8 @@ static size_t own_end(const struct tile_io *io, enum block_side side, const stru
     return (span.begin / segment_len + 1 + io->tiles_ahead) * segment_len;
 }
 
-/* A strip that is read for a node outlives the task. */
+/* A strip that is read for a node outlives the task.  Without `out`, it only tries to borrow the
+ * panel. */
 static const char *read_in_strip(struct tile_io *io, enum block_side side,
                                  const struct panel *panel, bool is_for_node, void *out)
 {
@@ -119,7 +122,7 @@ static const char *read_in_strip(struct tile_io *io, enum block_side side,
     const struct matrix_io *matrix = &operation->io[side];
 
     if (!shape_op_of(&operation->block)->has_slices || !matrix->context || operation->cancelled)
-        return tile_io_read_operand(io, side, panel, out);
+        return out ? tile_io_read_operand(io, side, panel, out) : NULL;
     const enum block_side stored_side = operation->block.symmetric ? BLOCK_A : side;
     const struct strip_source source = {.key = 2 * operation->serial + stored_side,
                                         .is_by_columns = operation->is_by_columns[side],
@@ -131,7 +134,8 @@ static const char *read_in_strip(struct tile_io *io, enum block_side side,
     const size_t wanted_end = is_for_node ? matrix_end : own_end(io, side, panel);
     const size_t end = wanted_end < matrix_end ? wanted_end : matrix_end;
     const uint64_t started_ns = now_ns(io);
-    const char *error = strip_pool_read(io->strips, &source, panel, end, out);
+    const char *error = out ? strip_pool_read(io->strips, &source, panel, end, out)
+                            : strip_pool_borrow(io->strips, &source, panel, end, &io->loans[side]);
 
     io->read_ns += now_ns(io) - started_ns;
     return error;
@@ -151,15 +155,25 @@ const char *tile_io_read_for_node(struct tile_io *io, enum block_side side,
 }
 
 /* gemv may choose its code by the strides, so an exact product needs those that a node has. */
+static bool strides_matter(const struct block *block)
+{
+    return block->exact && tile_op_of(block)->depends_on_kernel &&
+           nn_multiply_depends_on_strides(block->m, block->n);
+}
+
 static bool needs_buffer(const struct matrix_io *matrix, const struct tile *tile,
                          enum block_side side)
 {
     const bool has_gaps = tile->panels[side].stride != tile->panels[side].row_len;
-    const struct block *block = &tile->block;
-    const bool strides_matter = block->exact && tile_op_of(block)->depends_on_kernel &&
-                                nn_multiply_depends_on_strides(block->m, block->n);
 
-    return matrix->context || (strides_matter && has_gaps);
+    return matrix->context || (strides_matter(&tile->block) && has_gaps);
+}
+
+/* With few vectors, copying a panel out of its strip would take longer than the arithmetic. */
+static bool may_borrow(const struct block *block)
+{
+    return min(block->m, block->n) <= NN_FEW_VECTORS_MAX && block->batch == 1 &&
+           !block->symmetric && !strides_matter(block);
 }
 
 /* NULL: the panel goes to the task's own buffer. */
@@ -206,6 +220,15 @@ static const char *load_operand(struct tile_io *io, enum block_side side, struct
         entry->is_filled = !error;
         data->operands[side] = entry->bytes;
         return error;
+    }
+    if (may_borrow(&slice->block)) {
+        const char *error = read_in_strip(io, side, &panel, false, NULL);
+
+        if (io->loans[side].strip) {
+            slice->panels[side].stride = io->loans[side].stride;
+            data->operands[side] = io->loans[side].bytes;
+            return error;
+        }
     }
     if (len > io->buffer_lens[side]) {
         void *larger = realloc(io->buffers[side], len);

@@ -24,6 +24,7 @@ struct tile_io {
     void *buffers[2];             /* for one panel of A and one of B */
     size_t buffer_lens[2];
     struct read_cache_entry *cached[2]; /* instead of the buffers */
+    struct strip_loan loans[2];         /* likewise */
     bool uses_map[2];
     uint64_t tiles_ahead; /* of its group, after the one that is being loaded */
 };
