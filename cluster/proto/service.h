@@ -7,6 +7,8 @@
  * are on one machine, so these structs are sent as they are.  See docs/protocol.md.
  */
 
+#include <math.h>
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -102,6 +104,21 @@ static inline size_t service_operand_count(const struct service_request *request
     default:
         return 0;
     }
+}
+
+/* The operands' weights for a mean.  `weights` is NULL if they are equal.  false: their sum is 0 or
+ * not finite. */
+static inline bool service_mean_shares(double *out, const double *weights, size_t count)
+{
+    double total = 0;
+
+    for (size_t i = 0; i < count; i++)
+        total += weights ? weights[i] : 1;
+    if (!isfinite(total) || total == 0)
+        return false;
+    for (size_t i = 0; i < count; i++)
+        out[i] = (weights ? weights[i] : 1) / total;
+    return true;
 }
 
 /* The length of its message without layouts, or 0 if it cannot have one. */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <compute/matrices/short_calls.h>
 
+#include <cluster/proto/service.h>
 #include <compute/matrices/local_run.h>
 
 /* `addresses` has the bits of all the arrays' addresses. */
@@ -39,6 +40,7 @@ bool gradwire_compute_product(const struct short_product *shape, const void *a, 
 bool gradwire_compute_sum(const struct short_sum *sum, void *c, uint32_t threads,
                           struct gradwire_report *report)
 {
+    double shares[SERVICE_TERMS_MAX];
     struct operation operation = {
         .block = {.op = BLOCK_COMBINE,
                   .f64 = sum->f64,
@@ -46,9 +48,11 @@ bool gradwire_compute_sum(const struct short_sum *sum, void *c, uint32_t threads
                   .m = 1,
                   .n = sum->elements,
                   .k = sum->count},
-        .data = {.operands[BLOCK_A] = sum->weights, .c = c, .terms = sum->terms}};
+        .data = {.operands[BLOCK_A] = shares, .c = c, .terms = sum->terms}};
     uintptr_t addresses = (uintptr_t)c;
 
+    if (sum->count > SERVICE_TERMS_MAX || !service_mean_shares(shares, sum->weights, sum->count))
+        return false;
     for (uint64_t i = 0; i < sum->count; i++)
         addresses |= (uintptr_t)sum->terms[i];
     return run_if_short(&operation, addresses, threads, report);

@@ -3,8 +3,6 @@
 #include "../error.h"
 #include "service_future.h"
 
-#include <math.h>
-
 enum arithmetic { MATMUL, ADD, SUB, AVERAGE };
 
 /* ---------- products and sums ---------- */
@@ -31,8 +29,10 @@ static int describe(struct service_request *request, const struct gradwire_matri
                     enum arithmetic op)
 {
     const bool is_sum = op != MATMUL;
-    double total = 0;
+    double shares[SERVICE_TERMS_MAX];
 
+    if (op == AVERAGE && !service_mean_shares(shares, args->weights, args->count))
+        return error_set(GRADWIRE_EINVAL, "the weights must be finite, with a sum other than 0");
     *request = (struct service_request){.kind = is_sum ? SERVICE_COMBINE : SERVICE_MULTIPLY,
                                         .f64 = args->dtype == GRADWIRE_F64,
                                         .where = args->where,
@@ -47,13 +47,8 @@ static int describe(struct service_request *request, const struct gradwire_matri
 
         request->operands[i] =
             (struct service_operand){given->cached, given->transposed, given->broadcast, 0,
-                                     op == AVERAGE && args->weights ? args->weights[i] : sign};
-        total += request->operands[i].weight;
+                                     op == AVERAGE ? shares[i] : sign};
     }
-    if (op == AVERAGE && (!isfinite(total) || total == 0))
-        return error_set(GRADWIRE_EINVAL, "the weights must be finite, with a sum other than 0");
-    for (size_t i = 0; op == AVERAGE && i < args->count; i++)
-        request->operands[i].weight /= total;
     return 0;
 }
 

@@ -6,7 +6,6 @@ Each function returns None for anything else, including all that is invalid. A r
 
 import ctypes
 import functools
-import itertools
 import math
 from collections.abc import Callable
 from typing import Any, NamedTuple
@@ -81,16 +80,6 @@ def multiply(a: Any, b: Any, out: NDArray[Any] | None, limit: Callable[[], int],
     return out if compute(_address(a), _address(b), _address(out), limit() if is_large else 1, report) else None
 
 
-def _shares(weights: ArrayLike | None, count: int) -> list[float] | None:
-    """They are added in order and without compensation, as in a request."""
-    given = np.ones(count) if weights is None else real_array(weights)
-    if given.shape != (count,):
-        return None
-    numbers = list(map(float, given.tolist()))
-    *_, total = itertools.accumulate(numbers)
-    return [number / total for number in numbers] if math.isfinite(total) and total != 0 else None
-
-
 def average(
     values: list[Value], weights: ArrayLike | None, limit: Callable[[], int], report: Any
 ) -> NDArray[Any] | None:
@@ -101,11 +90,12 @@ def average(
         if value.axes or value.dtype != dtype or not array.flags.c_contiguous or is_file(array):
             return None
         addresses.append(_address(array))
-    shares = _shares(weights, count) if dtype in _FLOATS else None
-    if shares is None:
+    given = None if weights is None else real_array(weights)
+    if dtype not in _FLOATS or (given is not None and given.shape != (count,)):
         return None
     mean = np.empty(values[0].shape, dtype)
-    terms, factors = (ctypes.c_void_p * count)(*addresses), (ctypes.c_double * count)(*shares)
+    terms = (ctypes.c_void_p * count)(*addresses)
+    factors = None if given is None else (ctypes.c_double * count)(*given.tolist())
     threads = limit() if mean.size * count > _ONE_THREAD_MAX else 1
     described = ShortSum(mean.size, count, terms, factors, dtype == FLOAT64)
     return mean if local_api().gradwire_compute_sum(described, _address(mean), threads, report) else None
