@@ -14,6 +14,7 @@
 enum {
     GROUP = 32, /* rows of A that are scored together */
     A_ROWS_MIN = 2 * GROUP,
+    GROUPS_AHEAD = 2, /* the product of a group's keys prefetches the next one itself */
     /* In the time of one term: finishing a pair's score, and what the filter takes for a row. */
     PAIR_COST = 24,
     FILTERED_ROW_COST = 2800,
@@ -114,14 +115,16 @@ WIDELY_VECTORISED static void load_rows(const struct group *group, const struct 
         group->squares[row] = exact_score_row(block, a, first + row).square;
 }
 
+static inline double term(double a, double b, bool subtracts)
+{
+    return subtracts ? (a - b) * (a - b) : a * b;
+}
+
 static inline void add_terms(double *restrict sums, const double *values, double other,
                              bool subtracts)
 {
-    for (size_t row = 0; row < GROUP; row++) {
-        const double difference = values[row] - other;
-
-        sums[row] += subtracts ? difference * difference : values[row] * other;
-    }
+    for (size_t row = 0; row < GROUP; row++)
+        sums[row] += term(values[row], other, subtracts);
 }
 
 /* In the order of exact_score.h. */
@@ -207,18 +210,31 @@ static void prepare_keys(struct group *group, const struct block *block)
     }
 }
 
+/* Its bits, which order the magnitudes and put NaN above infinity. */
+static inline int32_t larger_magnitude(float a, float b)
+{
+    int32_t a_bits, b_bits;
+
+    memcpy(&a_bits, &a, sizeof a_bits);
+    memcpy(&b_bits, &b, sizeof b_bits);
+    a_bits &= (int32_t)F32_MAGNITUDE;
+    b_bits &= (int32_t)F32_MAGNITUDE;
+    return a_bits > b_bits ? a_bits : b_bits;
+}
+
 /* If two keys of one of these rows differ by more, their exact scores have the same order.  It
  * covers the rounding of both keys in any order of summation, that of the scores, and underflow. */
 static inline float key_margin(const struct keys *keys, const float *rows, size_t k)
 {
+    const size_t quarter = GROUP / 4 * k;
     int32_t largest_bits = 0;
     float largest;
 
-    for (size_t i = 0; i < GROUP * k; i++) {
-        int32_t bits;
+    for (size_t i = 0; i < quarter; i++) { /* a single run would wait for each maximum */
+        const int32_t first = larger_magnitude(rows[i], rows[i + quarter]);
+        const int32_t second = larger_magnitude(rows[i + 2 * quarter], rows[i + 3 * quarter]);
+        const int32_t bits = first > second ? first : second;
 
-        memcpy(&bits, rows + i, sizeof bits);
-        bits &= (int32_t)F32_MAGNITUDE;
         largest_bits = bits > largest_bits ? bits : largest_bits;
     }
     memcpy(&largest, &largest_bits, sizeof largest);
@@ -283,26 +299,79 @@ static uint32_t choose_by_scores(const struct group *group, const struct block *
     return best.column;
 }
 
-/* Scores only the best match of each of the GROUP rows from `first` on, if the keys can tell it. */
-static bool take_by_keys(const struct group *group, const struct block *block, const float *a,
-                         size_t first, struct match *out)
+/* Sums the terms of each of GROUP rows with the row of B that is chosen for it, in the order of
+ * exact_score.h.  Meanwhile the next rows arrive from memory. */
+static inline void sum_chosen(const struct group *group, const float *rows, const uint32_t *places,
+                              size_t k, bool subtracts, double *restrict sums)
+{
+    const size_t in_lanes = k - k % EXACT_SCORE_LANES;
+    double lanes[GROUP][EXACT_SCORE_LANES];
+
+    for (size_t row = 0; row < GROUP; row++) {
+        const float *a = rows + row * k;
+        const double *b = group->b + places[row] * k;
+        double of_row[EXACT_SCORE_LANES] = {0};
+
+        for (size_t first = 0; first < in_lanes; first += EXACT_SCORE_LANES) {
+            __builtin_prefetch(a + first + GROUPS_AHEAD * k * GROUP, 0, 2);
+#pragma GCC unroll 4
+            for (size_t lane = 0; lane < EXACT_SCORE_LANES; lane++)
+                of_row[lane] += term((double)a[first + lane], b[first + lane], subtracts);
+        }
+        __builtin_prefetch(a + k + GROUPS_AHEAD * k * GROUP, 0, 2);
+        memcpy(lanes[row], of_row, sizeof of_row);
+    }
+    for (size_t row = 0; row < GROUP; row++) {
+        const double *b = group->b + places[row] * k;
+        double sum = 0;
+
+#pragma GCC unroll 16
+        for (size_t lane = 0; lane < EXACT_SCORE_LANES; lane++)
+            sum += lanes[row][lane];
+        for (size_t i = in_lanes; i < k; i++)
+            sum += term((double)rows[row * k + i], b[i], subtracts);
+        sums[row] = sum;
+    }
+}
+
+WIDELY_VECTORISED static void score_chosen(const struct group *group, const struct block *block,
+                                           const float *rows, const uint32_t *places,
+                                           double *restrict scores)
+{
+    if (block->search.metric == SEARCH_EUCLIDEAN)
+        sum_chosen(group, rows, places, block->k, true, scores);
+    else
+        sum_chosen(group, rows, places, block->k, false, scores);
+    if (block->search.metric != SEARCH_COSINE) {
+        exact_score_finish(block, group->b_rows[0], group->squares, scores, GROUP);
+        return;
+    }
+    for (size_t row = 0; row < GROUP; row++) {
+        const double square = exact_score_row(block, rows, row).square;
+
+        exact_score_finish(block, group->b_rows[places[row]], &square, &scores[row], 1);
+    }
+}
+
+/* Scores only the best match of each of GROUP rows, if the keys can tell it. */
+static bool take_by_keys(const struct group *group, const struct block *block, const float *rows,
+                         struct match *out)
 {
     uint32_t places[GROUP] = {0};
-    struct scored_row rows[GROUP];
-    struct scored_pair pairs[GROUP];
+    double scores[GROUP];
+    const uint32_t doubts = choose_by_keys(&group->keys, block, rows, places);
 
-    if (choose_by_keys(&group->keys, block, a + first * block->k, places) > DOUBTS_MAX)
+    if (doubts > DOUBTS_MAX)
         return false;
-    for (size_t row = 0; row < GROUP; row++) {
-        rows[row] = (struct scored_row){.values = a + (first + row) * block->k};
-        if (block->search.metric == SEARCH_COSINE)
-            rows[row].square = exact_score_row(block, a, first + row).square;
+    for (size_t row = 0; doubts > 0 && row < GROUP; row++) {
         if (places[row] == IN_DOUBT)
-            places[row] = choose_by_scores(group, block, rows[row]);
-        pairs[row] = (struct scored_pair){&rows[row], &group->b_rows[places[row]], &out[row].score};
-        out[row].column = places[row];
+            places[row] = choose_by_scores(group, block, exact_score_row(block, rows, row));
     }
-    exact_score_pairs(block, pairs, GROUP);
+    score_chosen(group, block, rows, places, scores);
+    for (size_t row = 0; row < GROUP; row++) {
+        out[row].column = places[row];
+        out[row].score = scores[row];
+    }
     return true;
 }
 
@@ -318,8 +387,8 @@ static void keep_matches(const struct search_task *task, size_t first, size_t co
         const double bound = (double)(task->bounds ? task->bounds[row] : -INFINITY);
 
         for (size_t rank = 0; rank < top; rank++, found++) {
-            list->all[kept] = (struct match){(uint32_t)row, found->column, found->score};
-            kept += found->score >= bound;
+            if (found->score >= bound)
+                list->all[kept++] = (struct match){(uint32_t)row, found->column, found->score};
         }
     }
     list->count = kept;
@@ -347,7 +416,9 @@ void few_rows_search(void *scratch, const struct block *block, const void *const
         const bool tries_keys = has_keys && count == GROUP && 2 * failures <= first / GROUP;
         struct match *out = task->list->all + task->list->count;
 
-        if (!tries_keys || !take_by_keys(&group, block, operands[BLOCK_A], first, out)) {
+        if (!tries_keys ||
+            !take_by_keys(&group, block, (const float *)operands[BLOCK_A] + first * block->k,
+                          out)) {
             failures += tries_keys;
             load_rows(&group, block, operands[BLOCK_A], first, count);
             score_rows(&group, block);

@@ -17,7 +17,9 @@ bool few_rows_suit(const struct block *block);
 /* The bytes that few_rows_search needs. */
 size_t few_rows_scratch_len(const struct block *block);
 
-/* Appends to the task's list, which has space for `top` matches of each row. */
+/* Appends to the task's list, which has space for `top` matches of each row.  If a row of A has a
+ * value that is not finite, so are its distances and dot products, and without bounds it has them
+ * as its matches. */
 void few_rows_search(void *scratch, const struct block *block, const void *const operands[2],
                      const struct search_task *task);
 

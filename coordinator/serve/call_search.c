@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/serve/call_search.h>
 
+#include <blocks/search/few_rows.h>
 #include <coordinator/dispatch/block_plan.h>
 #include <coordinator/dispatch/tile_io.h>
 #include <coordinator/search/match_store.h>
@@ -53,7 +54,9 @@ struct call_search {
     struct match_store *store;
     struct match_io store_io;
     bool is_direct; /* each tile has the final matches of its rows, so there is no store */
-    int err;        /* the errno of finishing or reading the store */
+    bool scores_show_bad_values; /* of A, which is then surveyed only if there is such a score */
+    _Atomic bool has_bad_score;
+    int err; /* the errno of finishing or reading the store */
     uint64_t capacity;
     _Atomic uint64_t added; /* matches of a threshold so far */
     struct service_found found;
@@ -88,11 +91,15 @@ static const char *write_directly(void *context, const struct match *matches, si
     int64_t *indices = (void *)region_part_memory(&results[CALL_OUT].part);
     double *scores = (void *)region_part_memory(&results[CALL_SCORES].part);
     const bool is_distance = search->operation->block.search.metric == SEARCH_EUCLIDEAN;
+    bool are_finite = true;
 
     for (size_t i = 0; i < count; i++) {
         indices[first + i] = matches[i].column;
         scores[first + i] = is_distance ? fabs(matches[i].score) : matches[i].score;
+        are_finite &= isfinite(matches[i].score) != 0;
     }
+    if (!are_finite)
+        search->has_bad_score = true;
     return NULL;
 }
 
@@ -380,7 +387,7 @@ static bool plan_distinct(struct call_search *search, struct service_reply *repl
 static bool examine(struct call_search *search, struct service_reply *reply)
 {
     const bool is_valid =
-        check_values(search, BLOCK_A, reply) &&
+        (search->scores_show_bad_values || check_values(search, BLOCK_A, reply)) &&
         (search->operation->block.symmetric || check_values(search, BLOCK_B, reply));
     double expected = 0;
 
@@ -398,6 +405,14 @@ static const char *prepare(struct operation *operation)
     struct call_search *search = operation->matches.context;
 
     return examine(search, &search->refusal) ? NULL : "the search was refused";
+}
+
+static const char *check_scores(struct operation *operation)
+{
+    struct call_search *search = operation->matches.context;
+    const bool is_valid = !search->has_bad_score || check_values(search, BLOCK_A, &search->refusal);
+
+    return is_valid ? NULL : "the search was refused";
 }
 
 static bool revise(struct operation *operation)
@@ -431,6 +446,8 @@ static bool takes_long_to_examine(const struct call_search *search)
         const bool may_be_read = search->views[side].surveyed_k != block->k ||
                                  distinct_search_compares(&search->distinct, side);
 
+        if (side == BLOCK_A && search->scores_show_bad_values)
+            continue;
         if (may_be_read && block_len(block, side) > INLINE_SURVEY_LEN_MAX)
             return true;
     }
@@ -476,11 +493,29 @@ static bool can_write_directly(const struct call_search *search)
            region_part_memory(&results[CALL_SCORES].part);
 }
 
+/* Among few rows, a survey of A would take a quarter of the time.  Finite floats give finite
+ * scores, but the cosine also needs the zero rows, and doubles have a limit. */
+static bool scores_show_bad_values(const struct call_search *search)
+{
+    const struct operation *operation = search->operation;
+    const struct block *block = &operation->block;
+
+    if (!search->is_direct || block->f64 || block->search.metric == SEARCH_COSINE ||
+        operation->kept[BLOCK_A])
+        return false;
+    const struct tiling tiling = plan_exact(block);
+    const struct tile smallest = tiling_at(block, tiling, tiling_count(block, tiling) - 1);
+    return few_rows_suit(&smallest.block);
+}
+
 static struct match_io matches_of(struct call_search *search)
 {
-    if (search->is_direct)
-        return (struct match_io){
-            .add = write_directly, .bounds = give_no_bounds, .context = search};
+    if (search->is_direct) {
+        return (struct match_io){.add = write_directly,
+                                 .bounds = give_no_bounds,
+                                 .finish = search->scores_show_bad_values ? check_scores : NULL,
+                                 .context = search};
+    }
     return (struct match_io){
         .add = add_matches, .bounds = get_bounds, .finish = finish, .context = search};
 }
@@ -511,6 +546,7 @@ struct call_search *call_search_open(struct call_operands *operands, struct regi
     operation->starts_with_bounds = has_both;
     operation->may_seed_bounds = true;
     search->is_direct = can_write_directly(search);
+    search->scores_show_bad_values = scores_show_bad_values(search);
     search->found.matches = search->is_direct ? search->capacity : 0;
     operation->matches = matches_of(search);
     for (enum block_side side = BLOCK_A; side <= BLOCK_B; side++)

@@ -108,6 +108,20 @@ def few_rows():
     expect.assertRaisesRegex(gradwire.InputError, r"a\[77, 2\] is nan", gradwire.nearest, a, b, top=1, metric="dot")
 
 
+def bad_values_among_few_rows():
+    """Their scores reveal them."""
+    b = integers((16, 20))
+    b[:, 2] = 0
+    for metric, top, rows, value in itertools.product(
+        ("cosine", "dot", "euclidean"), (1, 3), (100, 9000), (np.nan, np.inf, -np.inf)
+    ):
+        for row in (40, rows - 1):
+            a = integers((rows, 20))
+            a[row, 2] = value
+            message = rf"a\[{row}, 2\] is {value}"
+            expect.assertRaisesRegex(gradwire.InputError, message, gradwire.nearest, a, b, top=top, metric=metric)
+
+
 def best_of_few_rows():
     """Float32 cannot order the near ties. A search for two matches scores every pair in float64."""
     places = ((1, 0), (1, 1e4), (1e-22, 0), (1e-41, 0), (1e19, 0), (1e37, 0))
@@ -304,6 +318,7 @@ if __name__ == "__main__":
         thin_shapes_with_each_kernel,
         bits_of_the_command,
         few_rows,
+        bad_values_among_few_rows,
         best_of_few_rows,
         no_copy_and_no_process,
         other_blas_is_left_alone,
