@@ -17,6 +17,7 @@
 
 #include <pthread.h>
 #include <sched.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 
@@ -188,7 +189,7 @@ static uint32_t count_threads(const struct block *block, uint32_t limit)
 
 /* A stack of matrices times one matrix is a single product.  Other stacks are folded tile by tile,
  * which an exact block would prevent.  That too depends only on the shape. */
-static void plan(struct operation *operation)
+static void plan(struct operation *operation, uint32_t threads)
 {
     struct block *block = &operation->block;
     const bool stacks_rows = block->broadcast[BLOCK_B] && !block->broadcast[BLOCK_A] &&
@@ -199,10 +200,8 @@ static void plan(struct operation *operation)
         block->batch = 1;
     }
     block->exact = block->batch == 1;
-    /* In memory, square panels are faster for several vectors, and for a few long rows. */
-    const bool is_long_vector = min(block->m, block->n) == 1 && block->m * block->n > CUT_EDGE;
-    const bool may_flatten = has_io(operation) || is_long_vector;
-    operation->tiling = may_flatten ? plan_in_process(block) : plan_exact(block);
+    const bool is_in_file = operation->io[tile_group_large_side(block)].context != NULL;
+    operation->tiling = plan_in_process(block, is_in_file, threads);
 }
 
 static void set_locked(void *mutex, bool is_locked)
@@ -210,11 +209,34 @@ static void set_locked(void *mutex, bool is_locked)
     (is_locked ? pthread_mutex_lock : pthread_mutex_unlock)(mutex);
 }
 
+/* The memory of an earlier call's cache.  Clearing new pages would take a tenth of a product's
+ * time.  The kernel takes these back whenever it needs them. */
+static void *_Atomic spare_cache_memory;
+
+static void *take_cache_memory(size_t len)
+{
+    void *memory = atomic_exchange(&spare_cache_memory, NULL);
+
+    if (memory)
+        return memory;
+    memory = aligned_alloc(HUGE_PAGE_LEN, len);
+    if (memory)
+        madvise(memory, len, MADV_HUGEPAGE);
+    return memory;
+}
+
+static void return_cache_memory(void *memory, size_t len)
+{
+    if (memory && madvise(memory, len, MADV_FREE) == 0)
+        memory = atomic_exchange(&spare_cache_memory, memory);
+    free(memory);
+}
+
 /* Without the cache, each tile reads its panels from the files again. */
 static void run_with_cache(struct run *run)
 {
     const size_t len = budget.read_cache_len / HUGE_PAGE_LEN * HUGE_PAGE_LEN;
-    void *memory = has_io(run->operation) ? aligned_alloc(HUGE_PAGE_LEN, len) : NULL;
+    void *memory = has_io(run->operation) ? take_cache_memory(len) : NULL;
     struct read_cache *cache = memory ? calloc(1, sizeof *cache) : NULL;
 
     if (cache) {
@@ -222,7 +244,6 @@ static void run_with_cache(struct run *run)
         cache->len = len;
         cache->set_locked = set_locked;
         cache->mutex = &run->mutex;
-        madvise(memory, len, MADV_HUGEPAGE);
     }
     for (uint32_t i = 0; i < run->threads; i++)
         run->contexts[i].cache = cache;
@@ -230,14 +251,14 @@ static void run_with_cache(struct run *run)
     for (uint32_t i = 0; i < run->threads; i++)
         run->contexts[i].cache = NULL;
     free(cache);
-    free(memory);
+    return_cache_memory(memory, len);
 }
 
 static void run_tiles(struct run *run)
 {
     struct operation *operation = run->operation;
 
-    plan(operation);
+    plan(operation, run->threads);
     if (!tile_records_open(operation) || !bound_seeds_open(operation, run->threads)) {
         operation->error = operation_no_memory;
         return;

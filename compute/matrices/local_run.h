@@ -4,8 +4,8 @@
 
 /*
  * Computes one of the dispatcher's operations in this process, with the tasks that the
- * coordinator's threads would run.  Its tiles follow from the shape, and from whether it uses
- * files.  So a result has the same bits on any number of threads.
+ * coordinator's threads would run.  Its tiles round as those of the `matmul` command do (see
+ * plan_in_process), so a result has the command's bits on any number of threads.
  */
 
 #include <compute/export.h>

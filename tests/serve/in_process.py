@@ -67,23 +67,26 @@ def thin_shapes():
 
 
 def bits_of_the_command():
-    shapes = ((64, 64, 64), (1300, 1, 1500), (1, 1300, 1500), (600, 40, 1100), (30, 30, 40000), (1030, 700, 600))
+    """Few vectors have other tiles in this process. 16,899 rows leave the command a last tile of only 3."""
+    shapes = [(64, 64, 64), (600, 40, 1100), (30, 30, 40000), (1030, 700, 600), (1300, 1, 1500), (1, 1300, 1501)]
+    shapes += [(1300, 5, 1500), (16899, 4, 520)]
+    cases = [(shape, False) for shape in shapes] + [((1300, 1, 1501), True), ((2100, 3, 600), True)]
     with e2e.Place(1, 1) as place, gradwire.Cluster.start(threads=3) as three, gradwire.Cluster.start(threads=1) as one:
-        for number, (m, n, k) in enumerate(shapes):
-            a, b = rng.standard_normal((m, k), "f4"), rng.standard_normal((k, n), "f4")
+        for number, ((m, n, k), transposes) in enumerate(cases):
+            stored, b = rng.random((k, m) if transposes else (m, k), "f4") - 0.5, rng.random((k, n), "f4") - 0.5
             paths = [place.path / f"{name}{number}.npy" for name in "abc"]
-            np.save(paths[0], a)
+            np.save(paths[0], stored)
             np.save(paths[1], b)
-            e2e.finish(place.coordinator("matmul", *paths[:2], "-o", paths[2], "--standalone", 2))
-            wider = np.zeros((m, k + 3), "f4")
-            wider[:, :k] = a
+            options = ["--transpose-a"] if transposes else []
+            e2e.finish(place.coordinator("matmul", *paths[:2], "-o", paths[2], "--standalone", 2, *options))
+            wider = np.pad(stored, ((0, 0), (0, 3)))
             expected = np.load(paths[2])
-            if min(m, n) == 1:  # It has tiles of its own, which must not depend on threads or layout either.
-                np.testing.assert_allclose(gradwire.matmul(a, b), expected, atol=1e-3)
-                expected = gradwire.matmul(a, b)
-            for left in (a, wider[:, :k], np.load(paths[0], mmap_mode="r")):
+            mapped = [np.load(path, mmap_mode="r") for path in paths[:2]]
+            for left, right in ((stored, b), (wider[:, :-3], b), mapped):
                 for multiply in (gradwire.matmul, one.matmul, three.matmul):
-                    same(multiply(left, b), expected, f"{m} {n} {k}")
+                    same(multiply(left.T if transposes else left, right), expected, f"{m} {n} {k}")
+            for path in paths:
+                path.unlink()
 
 
 def few_rows():
