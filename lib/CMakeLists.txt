@@ -6,7 +6,7 @@ include(CMakePackageConfigHelpers)
 # Tests link these objects to run a member in virtual time.
 add_library(gradwire_objects OBJECT src/access.c src/address.c src/api.c src/bootstrap.c src/call.c
   src/error.c src/compression.c src/group.c src/links.c src/mailbox.c src/member.c src/mux.c src/port.c
-  src/posts.c
+  src/polling.c src/posts.c
   src/request.c src/sequencer.c src/stages.c src/subgroup.c
   src/assembly.c src/receipts.c src/sockets.c src/stripes.c src/timeouts.c src/topology.c
   src/balance.c src/growth.c src/load.c src/paths.c src/shares.c src/standby.c src/stripe.c

@@ -19,7 +19,7 @@ enum {
     BULK_FRACTION = 4
 };
 
-enum { WAKE_FOR_MESSAGE = 1, WAKE_FOR_CAPACITY = 2 };
+enum { WAKE_FOR_MESSAGE = 1, WAKE_FOR_CAPACITY = 2, WAKE_FOR_BACKLOG = 4 };
 
 /* Only its side writes to it, except that the other side clears `wake_request`. */
 struct shared_side {
@@ -122,6 +122,8 @@ bool shared_queues_publish(struct shared_queues *queues, uint64_t now_ns)
         queues->published_written = queues->written;
         atomic_store(&queues->own->written, queues->written);
         reasons |= WAKE_FOR_MESSAGE;
+        if (shared_queues_unread_len(queues) >= shared_queues_bulk_len(queues))
+            reasons |= WAKE_FOR_BACKLOG;
     }
     if (queues->read != queues->published_read) {
         queues->published_read = queues->read;
@@ -153,12 +155,15 @@ uint32_t shared_queues_bulk_len(const struct shared_queues *queues)
     return queues->queue_len / BULK_FRACTION;
 }
 
-void shared_queues_request_wake(struct shared_queues *queues, bool needs_capacity)
+static void set_wake_request(struct shared_queues *queues, uint32_t request)
 {
-    const uint32_t request = WAKE_FOR_MESSAGE | (needs_capacity ? WAKE_FOR_CAPACITY : 0);
-
     if (atomic_load(&queues->own->wake_request) != request)
         atomic_store(&queues->own->wake_request, request);
+}
+
+void shared_queues_request_wake(struct shared_queues *queues, bool needs_capacity)
+{
+    set_wake_request(queues, WAKE_FOR_MESSAGE | (needs_capacity ? WAKE_FOR_CAPACITY : 0));
 }
 
 /* A request that has been answered must be renewed, even if its cause has been dealt with. */
@@ -166,13 +171,20 @@ bool shared_queues_is_due(const struct shared_queues *queues)
 {
     const uint32_t request = atomic_load(&queues->own->wake_request);
     const bool awaits_capacity = request & WAKE_FOR_CAPACITY;
+    const uint64_t backlog_len = atomic_load(&queues->other->written) - queues->read;
 
-    return request == 0 || atomic_load(&queues->other->written) != queues->read ||
+    if (request == WAKE_FOR_BACKLOG)
+        return backlog_len >= shared_queues_bulk_len(queues);
+    return request == 0 || backlog_len > 0 ||
            (awaits_capacity && shared_queues_unread_len(queues) < shared_queues_bulk_len(queues));
+}
+
+void shared_queues_request_backlog_wake(struct shared_queues *queues)
+{
+    set_wake_request(queues, WAKE_FOR_BACKLOG);
 }
 
 void shared_queues_cancel_wake(struct shared_queues *queues)
 {
-    if (atomic_load(&queues->own->wake_request) != 0)
-        atomic_store(&queues->own->wake_request, 0);
+    set_wake_request(queues, 0);
 }

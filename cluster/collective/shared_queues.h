@@ -71,6 +71,9 @@ uint32_t shared_queues_bulk_len(const struct shared_queues *queues);
 void shared_queues_request_wake(struct shared_queues *queues, bool needs_capacity);
 bool shared_queues_is_due(const struct shared_queues *queues);
 
+/* In place of shared_queues_request_wake: only when the other side's bulk data has to wait. */
+void shared_queues_request_backlog_wake(struct shared_queues *queues);
+
 /* Saves the other side the system call while this one is busy anyway. */
 void shared_queues_cancel_wake(struct shared_queues *queues);
 

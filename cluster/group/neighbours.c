@@ -347,7 +347,9 @@ void neighbours_end_step(struct neighbours *neighbours)
     for (uint32_t i = 0; i < neighbours->count; i++) {
         struct neighbour *neighbour = &neighbours->list[i];
 
-        if (is_readable(neighbour))
+        if (is_readable(neighbour) && neighbours->is_idle)
+            shared_queues_request_backlog_wake(&neighbour->queues);
+        else if (is_readable(neighbour))
             shared_queues_request_wake(&neighbour->queues, neighbour->is_blocking);
         neighbour->is_blocking = false;
     }

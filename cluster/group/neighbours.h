@@ -72,6 +72,7 @@ struct neighbours {
     uint32_t tag;                           /* of the handshake; must be delivered in order */
     const struct attachment_system *system; /* NULL: it offers nothing, and declines all offers */
     int wake_fd;                            /* a write to it makes this member step */
+    bool is_idle; /* it awaits no message, and is woken only if a sender would have to wait */
 
     uint64_t sent_len; /* of all messages so far */
     bool is_reading;   /* neighbours_next has not returned false yet */

@@ -265,6 +265,8 @@ static int start(struct gradwire_group *group, enum call_kind kind,
     if (own.tag < 0)
         return error_set(GRADWIRE_EINVAL, "%s: tag is %d; it must not be negative", call_name(kind),
                          own.tag);
+    if (!request)
+        own.flags |= GRADWIRE_WILL_WAIT;
     return stripes_call(group, kind, &own, request);
 }
 

@@ -21,7 +21,8 @@ enum {
     PAIR_MESH_LEN_MIN = 1 << 20,
     PAIR_MESH_LEN_PER_NS = 8, /* of round-trip time: the work saved then outweighs the extra hop */
     TOPK_PPM_DEFAULT = CODEC_PPM / 100,
-    TOPK_TOTAL_FACTOR_MAX = 3
+    TOPK_TOTAL_FACTOR_MAX = 3,
+    ALL_FLAGS = GRADWIRE_COMPRESS_TOTALS | GRADWIRE_WILL_WAIT
 };
 
 static const uint64_t block_len_max = (uint64_t)1 << 38;
@@ -94,11 +95,9 @@ static int take_codec(struct call *call, const struct gradwire_args *args)
 {
     static const char topk[] = "topk:";
     struct codec codec = {CODEC_TOPK, TOPK_PPM_DEFAULT};
+    const bool compresses_totals = args->flags & GRADWIRE_COMPRESS_TOTALS;
 
-    if (args->flags & ~(uint64_t)GRADWIRE_COMPRESS_TOTALS)
-        return error_set(GRADWIRE_EINVAL, "flags is %#" PRIx64 "; the only flag is %d", args->flags,
-                         GRADWIRE_COMPRESS_TOTALS);
-    if (!args->codec && args->flags)
+    if (!args->codec && compresses_totals)
         return error_set(GRADWIRE_EINVAL, "compressing the totals needs a codec");
     if (!args->codec)
         return args->residual ? error_set(GRADWIRE_EINVAL, "a residual needs a codec") : 0;
@@ -124,7 +123,7 @@ static int take_codec(struct call *call, const struct gradwire_args *args)
         snprintf(call->codec, sizeof call->codec, "%s", codec_name(codec.kind));
     call->collective.codec = codec;
     call->collective.residual = args->residual;
-    if (args->flags && codec.kind != CODEC_F32)
+    if (compresses_totals && codec.kind != CODEC_F32)
         compress_totals(call);
     return 0;
 }
@@ -134,6 +133,10 @@ static int take_settings(struct call *call, const struct gradwire_args *args)
     const char *name = call_name(call->kind);
     struct element_op *op = &call->collective.op;
 
+    if (args->flags & ~(uint64_t)ALL_FLAGS)
+        return error_set(GRADWIRE_EINVAL, "flags has %#" PRIx64 "; use those of gradwire_flag",
+                         args->flags & ~(uint64_t)ALL_FLAGS);
+    call->will_wait = args->flags & GRADWIRE_WILL_WAIT;
     if ((unsigned)args->dtype >= ELEMENT_TYPES || (unsigned)args->reduction >= ELEMENT_REDUCTIONS) {
         return error_set(GRADWIRE_EINVAL,
                          "%s: dtype is %d and reduction is %d; the maxima are %d and %d", name,
@@ -442,6 +445,7 @@ int call_open_part(struct call *part, const struct call *whole, uint32_t idx,
     *part = *whole;
     part->collective.blocks = blocks;
     part->input_copy = NULL;
+    part->will_wait = false;
     part->whole = whole;
     part->part_idx = idx;
     return 0;

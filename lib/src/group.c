@@ -5,6 +5,7 @@
 #include <cluster/runtime/shared_memory.h>
 
 #include <errno.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/random.h>
@@ -136,9 +137,22 @@ static int admit(struct gradwire_group *group, enum call_kind kind,
     return 0;
 }
 
+/* A handler that calls exit() would wait for ever for the lock that its own thread holds. */
+static void block_signals(sigset_t *before)
+{
+    sigset_t blocked;
+
+    sigfillset(&blocked);
+    sigdelset(&blocked, SIGBUS);
+    sigdelset(&blocked, SIGSEGV);
+    pthread_sigmask(SIG_BLOCK, &blocked, before);
+}
+
 int group_submit(struct gradwire_group *group, struct gradwire_request *request,
                  const struct rank_address *addresses)
 {
+    const bool will_wait = request->call.will_wait;
+    sigset_t callers_signals;
     int err;
 
     if (group->pid != getpid())
@@ -147,13 +161,22 @@ int group_submit(struct gradwire_group *group, struct gradwire_request *request,
         request->timeout_ms = group->config.timeout_ms;
         request->times_only_waits = group->config.times_only_waits;
     }
+    if (will_wait)
+        block_signals(&callers_signals);
     rdt_thread_lock(group->thread);
     err = admit(group, request->call.kind, addresses);
     if (err == 0) {
+        const bool polls = polling_suits(&group->member, &request->call);
+
         member_submit(&group->member, request);
-        rdt_thread_wake(group->thread);
+        if (polls)
+            polling_run(&group->polling, group->port, &group->member);
+        else
+            rdt_thread_wake(group->thread);
     }
     rdt_thread_unlock(group->thread);
+    if (will_wait)
+        pthread_sigmask(SIG_SETMASK, &callers_signals, NULL);
     return err;
 }
 

@@ -2,11 +2,11 @@
 #ifndef LIB_GROUP_H
 #define LIB_GROUP_H
 
-/* A member on a port's background thread.  The thread's lock guards `member` and `is_connecting`.
- */
+/* A member on a port's background thread.  The thread's lock guards `is_connecting`, `member` and
+ * `polling`. */
 
 #include "address.h"
-#include "port.h"
+#include "polling.h"
 
 /* The options after checking. */
 struct group_config {
@@ -35,6 +35,7 @@ struct gradwire_group {
     int pid;
     bool is_connecting;
     struct member member;
+    struct polling polling;
     struct stripes
         *stripes; /* NULL unless it is, or may become, the first of several (stripes.h) */
 };

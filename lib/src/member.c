@@ -104,6 +104,11 @@ void member_submit(struct member *member, struct gradwire_request *request)
         fail_requests(member);
 }
 
+bool member_has_collectives(const struct member *member)
+{
+    return member->sequencer.active.head || member->sequencer.waiting.head;
+}
+
 /* ---------- events ---------- */
 
 static struct failure read_failure(const uint8_t *bytes, size_t len)
@@ -303,8 +308,7 @@ static void cancel_pending(struct member *member)
         member->links.must_flush = true;
         requests_push(&member->done, requests_pop(&member->mailbox.unconfirmed));
     }
-    if (!member->bootstrap.is_done || member->sequencer.active.head ||
-        member->sequencer.waiting.head || member->mailbox.sends.head)
+    if (!member->bootstrap.is_done || member_has_collectives(member) || member->mailbox.sends.head)
         failure_set(&member->links.failure, closed.code, "%s", closed.text);
 }
 
@@ -365,6 +369,17 @@ static void announce_failure(struct member *member)
     }
 }
 
+/* Whether the neighbours' messages can stay in their queues until this rank's next call.  With
+ * peers on the network, the rates that decide on packing need them to be read at once. */
+static bool is_idle(const struct member *member)
+{
+    const bool awaits_receipts = member->mailbox.sends.head || member->mailbox.unconfirmed.head ||
+                                 member->flush_waiters > 0 || member->is_leaving;
+
+    return !member_has_collectives(member) && !awaits_receipts &&
+           peers_all_share_memory(&member->links.peers);
+}
+
 static uint64_t next_step_ns(const struct member *member, bool has_more)
 {
     const struct peers *peers = &member->links.peers;
@@ -419,6 +434,11 @@ uint64_t member_end_step(struct member *member)
     if (links->failure.code == 0)
         relay_advance(&links->relay);
     links_flush(links);
+    if (member->is_polled) {
+        neighbours_flush(&links->neighbours);
+        return links->peers.now_ns;
+    }
+    links->neighbours.is_idle = is_idle(member);
     neighbours_end_step(&links->neighbours);
     return next_step_ns(member, has_more);
 }

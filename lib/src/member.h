@@ -23,6 +23,7 @@ struct member {
     struct requests held; /* collectives that stripes.c has not split yet; only timed here */
     uint64_t timeout_check_ns;
     bool has_announced_failure, is_leaving, is_disconnecting;
+    bool is_polled; /* a step follows at once, so the neighbours need not wake the I/O thread */
     uint32_t flush_waiters;            /* threads that the port wakes after each step */
     const _Atomic int64_t *timeout_ms; /* the group's, for the port's flush; borrowed */
     struct member *next;               /* on the same endpoint */
@@ -50,6 +51,9 @@ void member_close(struct member *member);
 
 /* Takes a reference to the request, which starts in the next step. */
 void member_submit(struct member *member, struct gradwire_request *request);
+
+/* Whether a step has taken a collective that is not finished yet. */
+bool member_has_collectives(const struct member *member);
 
 /* The parts of a step (mux.h).  The third takes an event of one of this member's connections.  It
  * and the second may also run between steps.  The last does a bounded amount of work, and returns

@@ -63,13 +63,12 @@ static uint64_t step(void *context, struct rdt_endpoint *ep, uint64_t now_ns)
         fesetenv(FE_DFL_ENV);
     port->has_stepped = true;
     synchronize_members(port);
-    const uint64_t next_ns = mux_step(&port->mux, ep, now_ns);
-
+    port->next_step_ns = mux_step(&port->mux, ep, now_ns);
     for (const struct member *member = port->mux.members; member; member = member->next)
         if (member->is_disconnecting || member->flush_waiters > 0 || member_has_left(member))
             rdt_thread_notify(port->thread);
     synchronize_members(port);
-    return next_ns;
+    return port->next_step_ns;
 }
 
 static void on_segments(void *context, struct rdt_endpoint *ep, uint64_t now_ns)
@@ -223,6 +222,7 @@ bool port_flush(struct port *port, struct member *member, int64_t timeout_ms)
     const uint64_t count = member->sequencer.completed;
 
     member->flush_waiters++;
+    rdt_thread_wake(port->thread); /* an idle member leaves receipts in shared memory */
     while (!member_is_flushed(member, count)) {
         const int64_t limit_ms = timeout_ms ? timeout_ms : *member->timeout_ms;
 

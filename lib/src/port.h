@@ -29,7 +29,8 @@ struct port {
     struct rdt_thread *thread;
     struct mux mux;
     bool has_stepped;
-    int socket_error; /* that has ended the thread's loop */
+    uint64_t next_step_ns; /* the thread steps by then without being woken */
+    int socket_error;      /* that has ended the thread's loop */
     /* Under the lock of the list of open ports: */
     struct port *next;
     uint32_t reserved_count; /* connections */

@@ -11,7 +11,8 @@ from collections.abc import Callable, Sequence
 from ctypes import c_char_p, c_size_t, c_void_p
 from typing import Any, NamedTuple, NoReturn
 
-from ._binding import COMPRESS_TOTALS, DTYPES, FOREVER, IO_THREADS_MAX, PENDING, REDUCTIONS, Args, Options, api, check
+from ._binding import (COMPRESS_TOTALS, DTYPES, FOREVER, IO_THREADS_MAX, PENDING, REDUCTIONS, WILL_WAIT, Args, Options,
+                       api, check)
 from ._impair import warn_of_fractions
 from ._keys import KeyFile, own_key_path
 from ._waiting import SLICE_S, slices
@@ -22,6 +23,12 @@ _FAILED_EXIT_MS = 2000  # without progress, after which os._exit with an error s
 _SLICE_MS = math.ceil(SLICE_S * 1000)
 _ARGS_LEN = ctypes.sizeof(Args)
 _open: set["Communicator"] = set()
+
+
+@functools.cache
+def _dtype_name(dtype: Any) -> str:
+    """NumPy computes the name each time, which takes as long as a small collective."""
+    return str(dtype.name)
 
 
 class Block(NamedTuple):
@@ -36,7 +43,7 @@ class Block(NamedTuple):
     @classmethod
     def of_array(cls, array: Any) -> "Block":
         """Takes a C-contiguous NumPy array."""
-        return cls(array.ctypes.data, array.nbytes, array.dtype.name, array.itemsize, array)
+        return cls(array.ctypes.data, array.nbytes, _dtype_name(array.dtype), array.itemsize, array)
 
     def split(self, shares: Sequence[int]) -> list["Block"]:
         """Consecutive parts with sizes in these proportions."""
@@ -238,14 +245,15 @@ class Communicator:
 
     def start(self, operation: str, source: Side = None, target: Side = None, *, reduction: str | None = None,
               peer: int = 0, tag: int = 0, timeout: float | None = None, codec: str | None = None,
-              residual: Block | None = None, compress_totals: bool = False) -> Request:
+              residual: Block | None = None, compress_totals: bool = False, flags: int = 0) -> Request:
         args = _describe(source, target, reduction, self.size)
+        args.flags = flags | COMPRESS_TOTALS if compress_totals else flags
         if peer or tag:
             args.peer, args.tag = _int32("the rank", peer), _int32("tag", tag)
         if timeout is not None:
             args.timeout_ms = _milliseconds("timeout", timeout)
-        if codec or compress_totals:
-            args.codec, args.flags = _text(codec), COMPRESS_TOTALS if compress_totals else 0
+        if codec:
+            args.codec = _text(codec)
         if residual:
             if (residual.dtype, residual.nbytes) != ("float32", 4 * args.count):
                 raise InputError(f"residual has {residual.nbytes // residual.itemsize} {residual.dtype} values; "
@@ -253,9 +261,11 @@ class Communicator:
             args.residual = residual.address
         return self._submit(operation, args, (source, target, residual))
 
-    def start_sum(self, address: int, count: int, dtype: int, owner: object) -> Request:
+    def start_sum(self, address: int, count: int, dtype: int, owner: object, will_wait: bool) -> Request:
         """As `start` for an all-reduce in place without options, but faster. `dtype` is a value of DTYPES."""
-        return self._submit("all_reduce", Args(_ARGS_LEN, address, address, count, dtype), owner)
+        args = Args(_ARGS_LEN, address, address, count, dtype)
+        args.flags = WILL_WAIT if will_wait else 0
+        return self._submit("all_reduce", args, owner)
 
     def set_timeout(self, seconds: float) -> None:
         self.check_process()

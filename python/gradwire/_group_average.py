@@ -19,6 +19,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from ._binding import WILL_WAIT
 from ._communicator import Block, Communicator, Request
 from ._matrices._values import Value, entry_value, real_array
 from ._whole_models import check_same_shapes, put_together, take_apart
@@ -63,7 +64,7 @@ def _gather(communicator: Communicator, own: NDArray[Any]) -> NDArray[Any]:
     """Returns a row for each rank."""
     rows = np.empty((communicator.size, own.size), own.dtype)
     parts = Block.of_array(rows.view(np.uint8)).split([1] * communicator.size)
-    communicator.start("all_gather", Block.of_array(own.view(np.uint8)), parts).wait()
+    communicator.start("all_gather", Block.of_array(own.view(np.uint8)), parts, flags=WILL_WAIT).wait()
     return rows
 
 

@@ -8,7 +8,7 @@ from numpy.typing import ArrayLike, NDArray
 
 from . import _group_average
 from ._addresses import Address, address_text, optional_address_text
-from ._binding import ANY_SOURCE
+from ._binding import ANY_SOURCE, WILL_WAIT
 from ._communicator import Block, Request, Side
 from ._group_joining import Options, join_at, join_launched
 from ._keys import KeyFile
@@ -69,7 +69,7 @@ class Group:
         self._communicator.connect([address_text(address) for address in addresses])
 
     def _run(self, operation: str, source: Side, target: Side, wait: bool, **options: Any) -> Request:
-        request = self._communicator.start(operation, source, target, **options)
+        request = self._communicator.start(operation, source, target, flags=WILL_WAIT if wait else 0, **options)
         if wait:
             request.wait()
         return request

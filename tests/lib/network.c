@@ -19,6 +19,7 @@ struct datagram {
 struct network network;
 uint64_t network_dead_ns = RDT_FOREVER;
 struct layout network_layout;
+bool network_has_one_host;
 uint32_t network_datagram_len = DATAGRAM_LEN;
 const uint8_t *network_key;
 
@@ -33,7 +34,8 @@ enum { FIRST_PORT = 7171 };
 
 struct rdt_addr network_address(uint32_t rank, uint32_t path)
 {
-    const bool has_hosts = layout_count(&network_layout, network.size, LAYOUT_HOST) > 1;
+    const bool has_hosts =
+        network_has_one_host || layout_count(&network_layout, network.size, LAYOUT_HOST) > 1;
     const uint32_t host = has_hosts ? network_layout.first[LAYOUT_HOST][rank] : rank;
 
     return rdt_addr_v4(10, (uint8_t)path, network.ranks[rank].moves, (uint8_t)(host + 1),

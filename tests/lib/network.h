@@ -42,8 +42,10 @@ struct network {
 };
 
 extern struct network network;
-extern uint64_t network_dead_ns;      /* for network_open */
-extern struct layout network_layout;  /* likewise; zeroed: each rank has a host of its own */
+extern uint64_t network_dead_ns;     /* for network_open */
+extern struct layout network_layout; /* likewise; zeroed: each rank has a host of its own */
+extern bool
+    network_has_one_host; /* with a layout of zeros, which otherwise means one for each rank */
 extern uint32_t network_datagram_len; /* likewise */
 extern const uint8_t *network_key;    /* likewise */
 

@@ -496,7 +496,7 @@ START_TEST(bad_arguments__are_explained_and_leave_the_group_working)
         {gradwire_all_reduce, GRADWIRE_ARGS(.codec = "zip"), "use f32, bf16"},
         {gradwire_all_reduce, GRADWIRE_ARGS(.codec = "topk:1.5"), "use f32, bf16"},
         {gradwire_all_reduce, GRADWIRE_ARGS(.flags = GRADWIRE_COMPRESS_TOTALS), "needs a codec"},
-        {gradwire_all_reduce, GRADWIRE_ARGS(.codec = "int8", .flags = 2), "flags is 0x2"},
+        {gradwire_all_reduce, GRADWIRE_ARGS(.codec = "int8", .flags = 8), "flags has 0x8"},
         {gradwire_all_reduce,
          GRADWIRE_ARGS(.out = data, .count = 1, .codec = "int8", .residual = (float *)data),
          "residual overlaps"},

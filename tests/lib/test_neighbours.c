@@ -24,6 +24,7 @@ static void open_hosts(uint32_t size, uint32_t local_count)
     memset(&network_layout, 0, sizeof network_layout);
     for (uint32_t r = local_count; r < size; r++)
         network_layout.first[LAYOUT_HOST][r] = (uint16_t)local_count;
+    network_has_one_host = local_count == size;
     network_open(size, true);
     for (uint32_t r = 0; r < size; r++)
         fake_memory_equip(r);
@@ -135,6 +136,54 @@ START_TEST(neighbours__any_mixture_of_paths_agrees_and_keeps_the_bits)
 }
 END_TEST
 
+static void add_receipts(struct links *links, uint64_t unread_len)
+{
+    while (shared_queues_unread_len(&links->neighbours.list->queues) < unread_len)
+        links_send(links, 1, LINK_RECEIPT, &(struct receipt){0}, sizeof(struct receipt));
+}
+
+START_TEST(neighbours__an_idle_one_is_woken_only_when_the_sender_must_wait)
+{
+    open_hosts(2, 2);
+    connect_and_attach();
+    struct links *links = &network.ranks[0].member.links;
+    const struct neighbours *idle = &network.ranks[1].member.links.neighbours;
+    struct shared_queues *queues = &links->neighbours.list->queues;
+
+    add_receipts(links, shared_queues_bulk_len(queues) / 2);
+    ck_assert(!shared_queues_publish(queues, 0));
+    ck_assert(!neighbours_are_due(idle));
+    add_receipts(links, shared_queues_bulk_len(queues));
+    ck_assert(shared_queues_publish(queues, 0));
+    ck_assert(neighbours_are_due(idle));
+}
+END_TEST
+
+/* The ranks are idle between the calls, in which the first is ahead of the others. */
+START_TEST(neighbours__a_group_on_one_host_misses_no_wake_up)
+{
+    enum { SIZE = 3, SUM_MS_MAX = 40 /* no timer rescues it by then */ };
+
+    open_hosts(SIZE, SIZE);
+    connect_and_attach();
+    for (size_t count = 1; count < COUNT; count *= 100) {
+        struct gradwire_request *barrier =
+            network_start(0, CALL_BARRIER, &(struct gradwire_args){0});
+
+        network_run_ms(5);
+        for (uint32_t r = 1; r < SIZE; r++)
+            gradwire_request_free(network_start(r, CALL_BARRIER, &(struct gradwire_args){0}));
+        start_sum(count);
+        network_run_ms(SUM_MS_MAX);
+        for (uint32_t r = 0; r < SIZE; r++)
+            ck_assert(request_is_done(requests[r]));
+        network_expect(barrier, 0, "");
+        expect_sum(count);
+        ck_assert(network.ranks[1].member.links.neighbours.is_idle);
+    }
+}
+END_TEST
+
 /* Rank 1 is not woken, so the queue to it fills up with receipts. */
 START_TEST(neighbours__a_full_queue_overflows_into_the_link)
 {
@@ -215,6 +264,8 @@ int main(void)
     tcase_add_test(tcase, neighbours__only_the_sums_of_hosts_use_the_network);
     tcase_add_loop_test(tcase, neighbours__any_mixture_of_paths_agrees_and_keeps_the_bits, 0,
                         SEEDS);
+    tcase_add_test(tcase, neighbours__an_idle_one_is_woken_only_when_the_sender_must_wait);
+    tcase_add_test(tcase, neighbours__a_group_on_one_host_misses_no_wake_up);
     tcase_add_test(tcase, neighbours__a_full_queue_overflows_into_the_link);
     tcase_add_test(tcase, neighbours__a_killed_one_is_named_and_its_memory_released);
     tcase_add_test(tcase, neighbours__data_is_taken_before_the_end_of_its_link);

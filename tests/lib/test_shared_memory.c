@@ -7,6 +7,7 @@
 #include <lib/src/group.h>
 
 #include <dirent.h>
+#include <fenv.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -294,6 +295,68 @@ START_TEST(shared_memory__every_pair_of_a_host_has_its_own)
 }
 END_TEST
 
+/* Opens two ranks in this process, and returns once they share memory. */
+static void open_neighbours(void)
+{
+    ranks_open(2, NULL);
+    for (int call = 0; call < HANDSHAKE_CALLS; call++) {
+        ranks_start(0, gradwire_barrier, NULL);
+        ranks_start(1, gradwire_barrier, NULL);
+        ranks_expect(0, "");
+    }
+    ck_assert_int_eq(count_mappings(), 2);
+}
+
+static void start_to_wait(int rank, float *value)
+{
+    ranks_start(rank, gradwire_all_reduce,
+                GRADWIRE_ARGS(.in = value, .out = value, .count = 1, .flags = GRADWIRE_WILL_WAIT));
+}
+
+/* Rounding upward would give the float after 1. */
+START_TEST(shared_memory__a_waiting_caller_sums_in_the_default_mode_and_keeps_its_own)
+{
+    float terms[] = {1, 0x1p-30F};
+    sigset_t blocked;
+
+    open_neighbours();
+    fesetround(FE_UPWARD);
+    start_to_wait(0, &terms[0]);
+    start_to_wait(1, &terms[1]);
+    const int status = gradwire_wait(requests[1], 0), mode = fegetround();
+
+    fesetround(FE_TONEAREST);
+    ck_assert_int_eq(status, GRADWIRE_OK);
+    ck_assert_int_eq(mode, FE_UPWARD);
+    pthread_sigmask(SIG_BLOCK, NULL, &blocked);
+    ck_assert(!sigismember(&blocked, SIGINT));
+    ranks_expect(0, "");
+    ck_assert_float_eq(terms[0], 1);
+    ck_assert_float_eq(terms[1], 1);
+}
+END_TEST
+
+/* As on one core: the ranks take turns at being first, and the other cannot answer meanwhile. */
+START_TEST(shared_memory__polls_without_an_answer_become_rare)
+{
+    enum { CALLS = 1000, POLLS_MAX = 25 };
+    float terms[2] = {0};
+    int polls_count = 0;
+
+    open_neighbours();
+    for (int call = 0; call < CALLS; call++) {
+        const int first = call % 2;
+
+        polls_count += groups[first]->polling.skip_count == 0;
+        start_to_wait(first, &terms[first]);
+        start_to_wait(1 - first, &terms[1 - first]);
+        ranks_expect(0, "");
+    }
+    ck_assert_int_gt(polls_count, 0);
+    ck_assert_int_le(polls_count, POLLS_MAX);
+}
+END_TEST
+
 START_TEST(shared_memory__an_invalid_setting_is_refused)
 {
     const struct gradwire_options options = ranks_options(0, 2);
@@ -318,6 +381,9 @@ int main(void)
     tcase_add_test(tcase, shared_memory__a_forked_child_does_not_keep_it);
     tcase_add_test(tcase, shared_memory__needs_the_secret_of_the_offer);
     tcase_add_test(tcase, shared_memory__every_pair_of_a_host_has_its_own);
+    tcase_add_test(tcase,
+                   shared_memory__a_waiting_caller_sums_in_the_default_mode_and_keeps_its_own);
+    tcase_add_test(tcase, shared_memory__polls_without_an_answer_become_rare);
     tcase_add_test(tcase, shared_memory__an_invalid_setting_is_refused);
     return run_tests(tcase);
 }

@@ -186,7 +186,12 @@ enum gradwire_reduction {
 enum gradwire_flag {
     /* With a codec: also compresses the totals that travel back.  `residual` then carries their
      * error too.  A topk total keeps min(world_size, 3) times the fraction. */
-    GRADWIRE_COMPRESS_TOTALS = 1
+    GRADWIRE_COMPRESS_TOTALS = 1,
+    /* The caller will wait for the request at once, as a call without one does.  Among ranks of one
+     * host, a collective then runs on the calling thread for up to about a millisecond before the
+     * function returns.  That is faster than waking the background thread.  Ranks need not agree.
+     */
+    GRADWIRE_WILL_WAIT = 2
 };
 
 /*

@@ -212,7 +212,8 @@ class ProcessGroup(dist.ProcessGroup):
         self._completer.wait_for_hooks()
         if self._starter.busy:
             return None
-        request = self._communicator.start_sum(tensor.data_ptr(), tensor.numel(), dtype, tensor.untyped_storage())
+        request = self._communicator.start_sum(tensor.data_ptr(), tensor.numel(), dtype, tensor.untyped_storage(),
+                                               will_wait=not getattr(opts, "asyncOp", True))
         return PlainWork(self._completer, [tensor], request)
 
     def allreduce_coalesced(self, tensors: list[Tensor], opts: Options = None) -> Work:
