@@ -22,7 +22,7 @@ enum {
     PAIR_MESH_LEN_PER_NS = 8, /* of round-trip time: the work saved then outweighs the extra hop */
     TOPK_PPM_DEFAULT = CODEC_PPM / 100,
     TOPK_TOTAL_FACTOR_MAX = 3,
-    ALL_FLAGS = GRADWIRE_COMPRESS_TOTALS | GRADWIRE_WILL_WAIT
+    ALL_FLAGS = GRADWIRE_COMPRESS_TOTALS | GRADWIRE_WILL_WAIT | GRADWIRE_SAME_DTYPE
 };
 
 static const uint64_t block_len_max = (uint64_t)1 << 38;
@@ -136,6 +136,7 @@ static int take_settings(struct call *call, const struct gradwire_args *args)
     if (args->flags & ~(uint64_t)ALL_FLAGS)
         return error_set(GRADWIRE_EINVAL, "flags has %#" PRIx64 "; use those of gradwire_flag",
                          args->flags & ~(uint64_t)ALL_FLAGS);
+    call->needs_same_dtype = args->flags & GRADWIRE_SAME_DTYPE;
     call->will_wait = args->flags & GRADWIRE_WILL_WAIT;
     if ((unsigned)args->dtype >= ELEMENT_TYPES || (unsigned)args->reduction >= ELEMENT_REDUCTIONS) {
         return error_set(GRADWIRE_EINVAL,

@@ -40,6 +40,7 @@ struct call {
     enum call_kind kind;
     uint32_t rank, size;
     int32_t peer, tag;
+    bool needs_same_dtype;
     bool will_wait; /* its caller does so at once; false in a part */
     char codec[CALL_CODEC_MAX];
     struct collective_call collective; /* send and receive use its type and its only block */

@@ -13,15 +13,19 @@ static const uint64_t blocked_relief_ns = 1000000000, idle_relief_ns = 300000000
 /* As on the wire, before the bytes of every fragment. */
 struct fragment {
     uint64_t message_len;
-    int64_t tag;
+    int32_t tag;
+    uint32_t dtype;
 };
+
+static_assert(sizeof(struct fragment) == 16, "no padding");
 
 /* Allocated from the links' buffers, which free whatever a failed group leaves. */
 struct incoming {
     struct incoming *next;
     struct gradwire_request *request; /* NULL while unclaimed */
     uint32_t source;
-    int64_t tag;
+    int32_t tag;
+    enum element_type type;
     size_t len, filled_len;
     uint8_t stored[]; /* what arrived while it was unclaimed */
 };
@@ -61,9 +65,16 @@ static bool is_within(const struct mailbox *mailbox, uint64_t stream_len,
     return stream_len < store_len(mailbox) + receipt->fragment_len;
 }
 
-static bool accepts(const struct call *call, uint32_t source, int64_t tag)
+static bool accepts(const struct call *call, uint32_t source, int32_t tag)
 {
     return call->tag == tag && (call->peer == GRADWIRE_ANY_SOURCE || call->peer == (int32_t)source);
+}
+
+static bool accepts_type(const struct call *call, enum element_type sent)
+{
+    const enum element_type own = call->collective.op.type;
+
+    return !call->needs_same_dtype || sent == own || sent == ELEMENT_U8 || own == ELEMENT_U8;
 }
 
 static bool claim(struct mailbox *mailbox, struct incoming *message,
@@ -74,6 +85,13 @@ static bool claim(struct mailbox *mailbox, struct incoming *message,
     assert(!message->request);
     assert(accepts(call, message->source, message->tag));
     requests_push(&mailbox->filling, request);
+    if (!accepts_type(call, message->type)) {
+        failure_set(&mailbox->links->failure, GRADWIRE_EMISMATCH,
+                    "mismatch in tag %d: rank %u sent %s but rank %u expects %s", call->tag,
+                    message->source, element_type_name(message->type), call->rank,
+                    element_type_name(call->collective.op.type));
+        return false;
+    }
     if (len_of(call) != message->len) {
         failure_set(&mailbox->links->failure, GRADWIRE_EMISMATCH,
                     "mismatch in tag %d: rank %u sent %zu bytes but rank %u expects %zu", call->tag,
@@ -112,7 +130,8 @@ bool mailbox_has_message(struct mailbox *mailbox, const struct call *call)
 {
     const struct incoming *message = *find_unclaimed(mailbox, call);
 
-    return message && message->filled_len == message->len && message->len == len_of(call);
+    return message && message->filled_len == message->len && message->len == len_of(call) &&
+           accepts_type(call, message->type);
 }
 
 void mailbox_receive(struct mailbox *mailbox, struct gradwire_request *request)
@@ -145,7 +164,10 @@ static struct incoming *begin_message(struct mailbox *mailbox, uint32_t rank,
         links_on_no_memory(mailbox->links);
         return NULL;
     }
-    *message = (struct incoming){.source = rank, .tag = header.tag, .len = header.message_len};
+    *message = (struct incoming){.source = rank,
+                                 .tag = header.tag,
+                                 .type = (enum element_type)header.dtype,
+                                 .len = header.message_len};
     if (request) {
         requests_remove(&mailbox->receives, request);
         return claim(mailbox, message, request) ? message : NULL;
@@ -165,7 +187,7 @@ void mailbox_on_fragment(struct mailbox *mailbox, uint32_t rank, const uint8_t *
     if (len >= sizeof header)
         memcpy(&header, bytes, sizeof header);
     len -= sizeof header;
-    if (header.message_len > SIZE_MAX / 2 ||
+    if (header.message_len > SIZE_MAX / 2 || header.dtype >= ELEMENT_TYPES ||
         len > (message ? message->len - message->filled_len : header.message_len)) {
         links_on_malformed(mailbox->links, rank);
         return;
@@ -193,7 +215,7 @@ static void send_fragment(struct mailbox *mailbox, struct gradwire_request *requ
 {
     const struct call *call = &request->call;
     struct mailbox_peer *peer = &mailbox->peers[call->peer];
-    const struct fragment header = {len_of(call), call->tag};
+    const struct fragment header = {len_of(call), call->tag, call->collective.op.type};
     const size_t left = len_of(call) - peer->offset;
     const size_t len = left < COLLECTIVE_CHUNK_LEN ? left : COLLECTIVE_CHUNK_LEN;
     const uint8_t *in = call->collective.blocks->in;

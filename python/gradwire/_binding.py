@@ -11,7 +11,7 @@ from .errors import Error, InputError, MismatchError, PeerError, Timeout
 PENDING, ANY_SOURCE, FOREVER = 1, -1, -1
 ALL_LISTENING, TIME_ONLY_WAITS = 1, 2  # of Options.flags
 IO_THREADS_MAX = 16
-COMPRESS_TOTALS, WILL_WAIT = 1, 2  # of Args.flags
+COMPRESS_TOTALS, WILL_WAIT, SAME_DTYPE = 1, 2, 4  # of Args.flags
 DTYPES = {name: code for code, name in enumerate(
     "float32 float64 float16 bfloat16 int8 uint8 int16 uint16 int32 uint32 int64 uint64 bool".split())}
 REDUCTIONS = {name: code for code, name in enumerate("sum prod min max avg band bor bxor".split())}

@@ -8,7 +8,7 @@ from numpy.typing import ArrayLike, NDArray
 
 from . import _group_average
 from ._addresses import Address, address_text, optional_address_text
-from ._binding import ANY_SOURCE, WILL_WAIT
+from ._binding import ANY_SOURCE, SAME_DTYPE, WILL_WAIT
 from ._communicator import Block, Request, Side
 from ._group_joining import Options, join_at, join_launched
 from ._keys import KeyFile
@@ -68,8 +68,9 @@ class Group:
         """Connects to the other ranks, given every rank's `address`."""
         self._communicator.connect([address_text(address) for address in addresses])
 
-    def _run(self, operation: str, source: Side, target: Side, wait: bool, **options: Any) -> Request:
-        request = self._communicator.start(operation, source, target, flags=WILL_WAIT if wait else 0, **options)
+    def _run(self, operation: str, source: Side, target: Side, wait: bool, flags: int = 0, **options: Any) -> Request:
+        request = self._communicator.start(operation, source, target, flags=flags | WILL_WAIT if wait else flags,
+                                           **options)
         if wait:
             request.wait()
         return request
@@ -129,9 +130,11 @@ class Group:
     def receive(self, out: NDArray[Any], source: int | None = None, tag: int = 0, *, wait: bool = True) -> Request:
         """Without `source`, takes a message from any rank; the request's `source` says which.
 
-        A message carries only its bytes, so `out` must have the dtype and the size that were sent.
+        Raises MismatchError unless `out` has the dtype and the size that were sent. An array of uint8, on either side,
+        stands for the bytes of any dtype.
         """
-        return self._run("receive", None, _output(out), wait, peer=ANY_SOURCE if source is None else source, tag=tag)
+        return self._run("receive", None, _output(out), wait, SAME_DTYPE,
+                         peer=ANY_SOURCE if source is None else source, tag=tag)
 
     def close(self) -> None:
         """Aborts pending operations and leaves the group."""

@@ -106,6 +106,22 @@ START_TEST(a_message_of_the_wrong_length__is_a_mismatch)
 }
 END_TEST
 
+START_TEST(a_receive__compares_dtypes_only_with_the_flag)
+{
+    const struct gradwire_args *sent =
+        GRADWIRE_ARGS(.in = data, .count = 1, .dtype = GRADWIRE_I32, .peer = 1);
+    float out;
+
+    ranks_open(2, NULL);
+    expect_error(gradwire_send(groups[0], sent, NULL), 0, "");
+    expect_error(gradwire_receive(groups[1], GRADWIRE_ARGS(.out = &out, .count = 1), NULL), 0, "");
+    ranks_start(1, gradwire_receive,
+                GRADWIRE_ARGS(.out = &out, .count = 1, .flags = GRADWIRE_SAME_DTYPE));
+    ranks_start(0, gradwire_send, sent);
+    ranks_expect(GRADWIRE_EMISMATCH, "rank 0 sent i32 but rank 1 expects f32");
+}
+END_TEST
+
 START_TEST(a_timeout__names_the_missing_rank_and_fails_the_group)
 {
     ranks_open(2, NULL);
@@ -551,6 +567,7 @@ int main(void)
     tcase_add_loop_test(tcase, mismatched_calls__fail_on_every_rank, 0,
                         sizeof mismatches / sizeof *mismatches);
     tcase_add_test(tcase, a_message_of_the_wrong_length__is_a_mismatch);
+    tcase_add_test(tcase, a_receive__compares_dtypes_only_with_the_flag);
     tcase_add_test(tcase, a_timeout__names_the_missing_rank_and_fails_the_group);
     tcase_add_test(tcase, a_polled_receive__times_out_unless_only_waits_are_timed);
     tcase_add_loop_test(tcase, a_rank_that_leaves__fails_the_calls_that_need_it, 0, 3);

@@ -189,6 +189,18 @@ class GroupTest(unittest.TestCase):
     def test_mismatch(self):
         self.on_all(lambda group: self.assertRaises(gradwire.MismatchError, group.all_reduce, np.zeros(1 + group.rank)))
 
+    def test_receive_refuses_a_different_dtype_unless_one_side_has_bytes(self):
+        sender, receiver, _ = self.groups
+        values = np.arange(3, dtype="f4")
+        for sent, out in ((values, np.zeros(12, "u1")), (values.view("u1"), np.zeros(3, "f4"))):
+            sender.send(sent, 1)
+            receiver.receive(out)
+            self.assertEqual(out.tobytes(), values.tobytes())
+        sender.send(values, 1)
+        with self.assertRaisesRegex(gradwire.MismatchError, "rank 0 sent f32 but rank 1 expects i32"):
+            receiver.receive(out := np.zeros(3, "i4"))
+        self.assertFalse(out.any())
+
     def test_a_peer_that_leaves_is_named(self):
         request = self.groups[0].barrier(wait=False)
         self.assertRaises(TimeoutError, request.wait, 0)

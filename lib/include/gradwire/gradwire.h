@@ -191,7 +191,9 @@ enum gradwire_flag {
      * host, a collective then runs on the calling thread for up to about a millisecond before the
      * function returns.  That is faster than waking the background thread.  Ranks need not agree.
      */
-    GRADWIRE_WILL_WAIT = 2
+    GRADWIRE_WILL_WAIT = 2,
+    /* For a receive: a message of a different dtype is a mismatch, unless either dtype is U8. */
+    GRADWIRE_SAME_DTYPE = 4
 };
 
 /*
