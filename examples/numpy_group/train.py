@@ -19,7 +19,7 @@ import gradwire
 
 Array: TypeAlias = NDArray[Any]
 HIDDEN = (200, 200, 200)
-WEIGHT_DECAY, WARMUP_STEPS = 7e-4, 20
+WEIGHT_DECAY, WARMUP_STEPS = 5e-4, 100
 
 
 def read_idx(path: Path) -> Array:
@@ -76,10 +76,10 @@ def train(group: gradwire.Group, x: Array, y: Array, args: argparse.Namespace) -
     batches = order[: steps * group.world_size * args.batch].reshape(steps, group.world_size, -1)[:, group.rank]
 
     # A mean of N ranks moves only as far as one of them, but has less noise. More momentum makes use of that.
-    momentum = 1 - 0.2 / group.world_size**0.5
+    momentum = 1 - 0.4 / group.world_size**0.5
     start, previous = weights.copy(), weights.copy()
     for number, batch in enumerate(batches, 1):
-        rate = args.rate * min(1, number / WARMUP_STEPS) * (1 - (number - 1) / steps)
+        rate = args.rate * min(1, number / WARMUP_STEPS) * min(1, 2 * (1 - (number - 1) / steps))
         step(layers, x[batch], y[batch], rate)
         if (steps - number) % args.round == 0:
             change = weights - start  # It is small, so 8 bits are precise enough. The weights would need more.
@@ -95,8 +95,8 @@ def main() -> None:
     parser.add_argument("--data", type=Path, default="/usr/share/datasets/fashion-mnist", help="has four IDX files")
     parser.add_argument("--epochs", type=int, default=10)
     parser.add_argument("--batch", type=int, default=128, help="samples in a step of one rank")
-    parser.add_argument("--rate", type=float, default=0.125)
-    parser.add_argument("--round", type=int, default=15, help="steps between two averages")
+    parser.add_argument("--rate", type=float, default=0.25)
+    parser.add_argument("--round", type=int, default=30, help="steps between two averages")
     parser.add_argument("--seed", type=int, default=1)
     args = parser.parse_args()
     x, y, test_x, test_y = load(args.data)

@@ -28,7 +28,7 @@ from environment import count
 from machines import Machines, RunFailed, emulate
 
 _TIMEOUT_S = 900
-_ALONE = ("--batch", 128, "--rate", 0.1, "--round", 30)
+_ALONE = ("--batch", 128, "--rate", 0.2, "--round", 30)
 
 
 class Result(NamedTuple):
