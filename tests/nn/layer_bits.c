@@ -47,6 +47,7 @@ static const struct example fast_examples[] = {
     {"[83]", "'tanh','layer_norm','softmax'", 0xac94ce2ec6ed85f4},
     {"[3,9,11]", "'layer_norm',{'tanh':1.7}", 0xe0fee731c24b2aa9},
     {"[333]", "'softmax','batch_norm'", 0x722157e5ad44446f},
+    {"[83]", "'gelu','batch_norm','silu',{'sigmoid':2.5}", 0xb5b7643414713fb4},
 };
 
 /* By enum nn_loss_kind. */

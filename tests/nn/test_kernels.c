@@ -53,13 +53,13 @@ START_TEST(kernels__same_bits_in_every_build)
 {
     const struct kernels *build[BUILDS_MAX];
     size_t count = builds(build);
-    uint64_t expected[2 * ACT_FAST_TANH + 2] = {0};
+    uint64_t expected[2 * ACT_COUNT + 2] = {0};
 
     for (size_t b = 0; b < count; b++) {
         static float x[COUNT], y[COUNT];
-        uint64_t got[2 * ACT_FAST_TANH + 2];
+        uint64_t got[2 * ACT_COUNT + 2];
         size_t n = 0;
-        for (int act = 0; act < ACT_FAST_TANH; act++) { /* layer_bits.c has that one */
+        for (int act = 0; act < ACT_COUNT; act++) {
             fill(y, COUNT, 2);
             fill(x, COUNT, 3);
             build[b]->forward[act](y, y, 1.5f, COUNT);
@@ -131,15 +131,64 @@ static double worst(int act, exact_fn *exact, float from, float to)
     return largest;
 }
 
-START_TEST(kernels__within_a_few_units_of_the_last_place)
+START_TEST(kernels__within_two_units_of_the_last_place)
 {
     ck_assert_double_le(worst(ACT_COUNT, exp, -87.0f, 88.5f), 2.0);
     ck_assert_double_le(worst(ACT_COUNT, exp, -1.0f, 1.0f), 1.5);
     ck_assert_double_le(worst(ACT_TANH, tanh, -12.0f, 12.0f), 2.0);
     ck_assert_double_le(worst(ACT_TANH, tanh, -0.7f, 0.7f), 2.0);
-    ck_assert_double_le(worst(ACT_FAST_TANH, tanh, -12.0f, 12.0f), 3.0);
-    ck_assert_double_le(worst(ACT_FAST_TANH, tanh, -0.7f, 0.7f), 3.0);
     ck_assert_double_le(worst(ACT_SIGMOID, exact_sigmoid, -20.0f, 20.0f), 3.0);
+}
+END_TEST
+
+static double exact_silu(double x)
+{
+    return x * exact_sigmoid(x);
+}
+
+static double exact_gelu(double x)
+{
+    return 0.5 * x * (1.0 + tanh(sqrt(2.0 / 3.141592653589793) * (x + 0.044715 * x * x * x)));
+}
+
+static double worst_fast(enum activation act, exact_fn *exact, float from, float to)
+{
+    enum { STEPS = 100000 };
+    static float x[STEPS], y[STEPS];
+    double largest = 0.0;
+
+    for (int i = 0; i < STEPS; i++)
+        x[i] = from + (to - from) * (float)i / (float)STEPS;
+    kernels_best()->fast_forward[act](y, x, 1.0f, STEPS);
+    for (int i = 0; i < STEPS; i++)
+        largest = fmax(largest, ulps(y[i], exact((double)x[i])));
+    return largest;
+}
+
+START_TEST(kernels__fast_math_is_nearly_as_exact)
+{
+    ck_assert_double_le(worst_fast(ACT_TANH, tanh, -12.0f, 12.0f), 3.0);
+    ck_assert_double_le(worst_fast(ACT_TANH, tanh, -0.7f, 0.7f), 3.0);
+    ck_assert_double_le(worst_fast(ACT_SIGMOID, exact_sigmoid, -20.0f, 20.0f), 4.0);
+    ck_assert_double_le(worst_fast(ACT_SILU, exact_silu, -20.0f, 20.0f), 4.0);
+    /* Further down, the exponential magnifies the rounding of its argument. */
+    ck_assert_double_le(worst_fast(ACT_GELU, exact_gelu, -1.0f, 20.0f), 5.0);
+}
+END_TEST
+
+START_TEST(kernels__fast_math_has_the_same_ends)
+{
+    enum { ENDS = 7 };
+    static const float x[ENDS] = {0.0f, -INFINITY, INFINITY, -200.0f, 200.0f, FLT_MAX, NAN};
+
+    for (int act = 0; act < ACT_COUNT; act++) {
+        float standard[ENDS], fast[ENDS];
+
+        kernels_best()->forward[act](standard, x, 1.5f, ENDS);
+        kernels_best()->fast_forward[act](fast, x, 1.5f, ENDS);
+        for (size_t i = 0; i < ENDS; i++)
+            ck_assert(isnan(standard[i]) ? isnan(fast[i]) : fast[i] == standard[i]);
+    }
 }
 END_TEST
 
@@ -163,17 +212,13 @@ START_TEST(kernels__ends_of_the_range)
     ck_assert_float_eq(s[3], 1.0f);
     ck_assert(isnan(s[4]));
 
-    static const enum activation tanhs[] = {ACT_TANH, ACT_FAST_TANH};
-    for (size_t i = 0; i < 2; i++) {
-        float t[] = {-INFINITY, INFINITY, -200.0f, 200.0f, NAN};
-
-        kernels_best()->forward[tanhs[i]](t, t, 1.0f, 5);
-        ck_assert_float_eq(t[0], -1.0f);
-        ck_assert_float_eq(t[1], 1.0f);
-        ck_assert_float_eq(t[2], -1.0f);
-        ck_assert_float_eq(t[3], 1.0f);
-        ck_assert(isnan(t[4]));
-    }
+    float t[] = {-INFINITY, INFINITY, -200.0f, 200.0f, NAN};
+    kernels_best()->forward[ACT_TANH](t, t, 1.0f, 5);
+    ck_assert_float_eq(t[0], -1.0f);
+    ck_assert_float_eq(t[1], 1.0f);
+    ck_assert_float_eq(t[2], -1.0f);
+    ck_assert_float_eq(t[3], 1.0f);
+    ck_assert(isnan(t[4]));
 
     float r[] = {-1.0f, 0.0f, 2.0f, NAN};
     kernels_best()->forward[ACT_RELU](r, r, 1.0f, 4);
@@ -225,12 +270,10 @@ END_TEST
 int main(void)
 {
     const TTest *const tests[] = {
-        kernels__same_bits_in_every_build,
-        kernels__tails_of_every_length,
-        kernels__within_a_few_units_of_the_last_place,
-        kernels__ends_of_the_range,
-        kernels__magnitude_sees_what_is_not_finite,
-        elementary__close_to_libm,
+        kernels__same_bits_in_every_build,           kernels__tails_of_every_length,
+        kernels__within_two_units_of_the_last_place, kernels__fast_math_is_nearly_as_exact,
+        kernels__fast_math_has_the_same_ends,        kernels__ends_of_the_range,
+        kernels__magnitude_sees_what_is_not_finite,  elementary__close_to_libm,
     };
 
     return RUN_SUITE("kernels", tests);

@@ -183,8 +183,8 @@ struct nn_description {
     size_t count;
     struct nn_loss loss;
     bool unfused; /* turns layer fusion off, which is slower; for comparisons */
-    /* Winograd's algorithm for 3 x 3 convolutions, and a faster tanh, softmax and layer norm.  They
-     * round differently, but alike on every processor and in any number of threads. */
+    /* Winograd's algorithm for 3 x 3 convolutions, and faster activations, softmax and layer norm.
+     * They round differently, but alike on every processor and in any number of threads. */
     bool fast_math;
     /* Training rounds the operands of dense layers and direct convolutions to bfloat16.  Processors
      * without an instruction for that emulate it, and get the same bits. */

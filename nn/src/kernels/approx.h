@@ -121,13 +121,25 @@ INLINE struct power fused_power(vec x)
     return (struct power){n, r, p};
 }
 
+INLINE vec fused_exp_in_range(vec x)
+{
+    const struct power e = fused_power(x);
+    const vec one = vec_all(1.0f);
+
+    return times_power_of_2(vec_fma(vec_fma(e.p, e.r, one), e.r, one), e.n);
+}
+
 /* For x up to 0. */
 INLINE vec fused_exp(vec x)
 {
-    const struct power e = fused_power(x);
-    const vec one = vec_all(1.0f), fraction = vec_fma(vec_fma(e.p, e.r, one), e.r, one);
+    return vec_select(x < exp_normal_min, vec_all(0.0f), fused_exp_in_range(x));
+}
 
-    return vec_select(x < exp_normal_min, vec_all(0.0f), times_power_of_2(fraction, e.n));
+/* factor sigmoid(x) */
+INLINE vec fused_sigmoid(vec factor, vec x)
+{
+    return factor /
+           (1.0f + fused_exp_in_range(vec_min(vec_all(89.0f), vec_max(vec_all(-80.0f), -x))));
 }
 
 /* d / (d + 2) with d = e^2|x| - 1, which does not cancel near zero if it is summed in this order.

@@ -83,17 +83,6 @@ HOT void scaled_tanh(vec x[WAYS], float value)
     EACH_WAY x[k] *= value;
 }
 
-HOT void fast_tanh(vec x[WAYS], const vec unused[WAYS], float value)
-{
-    (void)unused;
-    EACH_WAY x[k] = fused_tanh(x[k]) * value;
-}
-
-static void fast_tanh_forward(float *y, const float *x, float value, size_t count)
-{
-    map((struct operands){y, x, x, value}, count, fast_tanh);
-}
-
 HOT void scaled_tanh_slope(vec dy[WAYS], const vec y[WAYS], float value)
 {
     EACH_WAY dy[k] *= value - y[k] * (y[k] * (1.0f / value));
@@ -101,9 +90,14 @@ HOT void scaled_tanh_slope(vec dy[WAYS], const vec y[WAYS], float value)
 
 /* y = x sigmoid(g) with g = x for silu, and for gelu (tanh form) 2 sqrt(2 / pi) (x + 0.044715 x^3).
  */
+INLINE vec gelu_gate(vec x)
+{
+    return x * (1.5957691f + 0.07135481f * (x * x));
+}
+
 INLINE void gate(vec out[WAYS], const vec x[WAYS], bool is_gelu)
 {
-    EACH_WAY out[k] = is_gelu ? x[k] * (1.5957691f + 0.07135481f * (x[k] * x[k])) : x[k];
+    EACH_WAY out[k] = is_gelu ? gelu_gate(x[k]) : x[k];
     approx_sigmoid(out);
 }
 
@@ -171,6 +165,23 @@ ACTIVATION(scaled_tanh)
 ACTIVATION(gelu)
 ACTIVATION(silu)
 
+#define FAST_ACTIVATION(name, formula)                                                             \
+    HOT void fast_##name(vec x[WAYS], const vec unused[WAYS], float value)                         \
+    {                                                                                              \
+        (void)unused;                                                                              \
+        (void)value;                                                                               \
+        EACH_WAY x[k] = (formula);                                                                 \
+    }                                                                                              \
+    static void fast_##name##_forward(float *y, const float *x, float value, size_t count)         \
+    {                                                                                              \
+        map((struct operands){y, x, x, value}, count, fast_##name);                                \
+    }
+
+FAST_ACTIVATION(sigmoid, fused_sigmoid(vec_all(value), x[k]))
+FAST_ACTIVATION(tanh, fused_tanh(x[k]) * value)
+FAST_ACTIVATION(gelu, fused_sigmoid(x[k], gelu_gate(x[k])))
+FAST_ACTIVATION(silu, fused_sigmoid(x[k], x[k]))
+
 /* ---------- others ---------- */
 
 static uint32_t magnitude(const float *x, size_t count)
@@ -214,9 +225,11 @@ static void multiply(float *restrict y, const float *a, const float *b, size_t c
 const struct kernels KERNELS = {
     .name = STRING_OF(KERNELS),
     .forward = {relu_forward, leaky_relu_forward, sigmoid_forward, scaled_tanh_forward,
-                gelu_forward, silu_forward, fast_tanh_forward},
+                gelu_forward, silu_forward},
+    .fast_forward = {relu_forward, leaky_relu_forward, fast_sigmoid_forward, fast_tanh_forward,
+                     fast_gelu_forward, fast_silu_forward},
     .backward = {relu_backward, leaky_relu_backward, sigmoid_backward, scaled_tanh_backward,
-                 gelu_backward, silu_backward, scaled_tanh_backward},
+                 gelu_backward, silu_backward},
     .magnitude = magnitude,
     .exponential = exponential,
     .add = add,

@@ -10,17 +10,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* In the order of enum nn_kind, from NN_RELU on.  The last is the tanh of fast math. */
-enum activation {
-    ACT_RELU,
-    ACT_LEAKY_RELU,
-    ACT_SIGMOID,
-    ACT_TANH,
-    ACT_GELU,
-    ACT_SILU,
-    ACT_FAST_TANH,
-    ACT_COUNT
-};
+/* In the order of enum nn_kind, from NN_RELU on. */
+enum activation { ACT_RELU, ACT_LEAKY_RELU, ACT_SIGMOID, ACT_TANH, ACT_GELU, ACT_SILU, ACT_COUNT };
 
 struct kernels {
     const char *name;
@@ -28,6 +19,9 @@ struct kernels {
     /* y = act(x); y may be x.  value: slope of ACT_LEAKY_RELU, amplitude of a sigmoid or a
      * tanh. */
     void (*forward[ACT_COUNT])(float *y, const float *x, float value, size_t count);
+
+    /* The same for fast math, with fused multiply-adds. */
+    void (*fast_forward[ACT_COUNT])(float *y, const float *x, float value, size_t count);
 
     /* dx = dy act'(x); dx may be dy.  `by` is the output of the activation, but x itself for
      * ACT_GELU and ACT_SILU. */

@@ -8,22 +8,19 @@
 static_assert((int)NN_LEAKY_RELU - (int)NN_RELU == (int)ACT_LEAKY_RELU, "one order");
 static_assert((int)NN_SILU - (int)NN_RELU == (int)ACT_SILU, "one order");
 
-static size_t activation_of(const struct node *node)
-{
-    if (node->layer.kind == NN_TANH && op_is_fast(node))
-        return ACT_FAST_TANH;
-    return node->layer.kind - NN_RELU;
-}
-
 void op_activate(const struct node *node, float *y, const float *x, size_t count)
 {
-    kernels_best()->forward[activation_of(node)](y, x, (float)node->layer.value, count);
+    const struct kernels *kernels = kernels_best();
+
+    (op_is_fast(node) ? kernels->fast_forward : kernels->forward)[node->layer.kind - NN_RELU](
+        y, x, (float)node->layer.value, count);
 }
 
 static void turn_back(const struct node *node, float *dx, const float *dy, const float *by,
                       size_t count)
 {
-    kernels_best()->backward[activation_of(node)](dx, dy, by, (float)node->layer.value, count);
+    kernels_best()->backward[node->layer.kind - NN_RELU](dx, dy, by, (float)node->layer.value,
+                                                         count);
 }
 
 void tail_forward(const struct tail *tail, float *y, size_t count)
