@@ -9,7 +9,8 @@
 enum {
     ANSWER_NS = 50000,
     TOTAL_NS = 1000000, /* signals and other threads wait meanwhile; wake-ups add little to this */
-    SKIP_COUNT_MAX = 255
+    SKIP_COUNT_MAX = 255,
+    STACK_LEN_MIN = 256 << 10 /* a step without a codec takes less than half of it */
 };
 
 /* A codec may need more stack than the caller has, and so may an earlier call that has one. */
@@ -19,7 +20,8 @@ bool polling_suits(const struct member *member, const struct call *call)
 
     return call->will_wait && call->kind < CALL_SEND && !call->codec[0] &&
            !member_has_collectives(member) && !member->submitted.head && links->failure.code == 0 &&
-           links->neighbours.count > 0 && peers_all_share_memory(&links->peers);
+           links->neighbours.count > 0 && peers_all_share_memory(&links->peers) &&
+           port_caller_stack_len() >= STACK_LEN_MIN;
 }
 
 static uint64_t step(struct member *member, uint64_t now_ns)

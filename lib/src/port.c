@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: MIT */
+#define _GNU_SOURCE /* pthread_getattr_np */
 #include "port.h"
 
 #include <cluster/util/numbers.h>
@@ -207,6 +208,23 @@ int port_join(struct port **out, const struct port_config *config, struct member
     if (err == 0)
         *out = port;
     return err;
+}
+
+size_t port_caller_stack_len(void)
+{
+    static _Thread_local bool is_known;
+    static _Thread_local void *lowest;
+    static _Thread_local size_t stack_len;
+    pthread_attr_t attributes;
+
+    if (!is_known && pthread_getattr_np(pthread_self(), &attributes) == 0) {
+        pthread_attr_getstack(&attributes, &lowest, &stack_len);
+        pthread_attr_destroy(&attributes);
+    }
+    is_known = true;
+    const uintptr_t free_len = (uintptr_t)__builtin_frame_address(0) - (uintptr_t)lowest;
+
+    return free_len < stack_len ? free_len : 0;
 }
 
 uint64_t port_after_ms(uint64_t now_ns, int64_t ms)

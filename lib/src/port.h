@@ -41,6 +41,10 @@ struct port {
 int port_join(struct port **out, const struct port_config *config, struct member *member,
               bool listens);
 
+/* The stack that the calling thread has left for running steps itself.  0 if that is unknown, as on
+ * the stack of a coroutine. */
+size_t port_caller_stack_len(void);
+
 /* A deadline for rdt_thread_wait.  A negative `ms` has no limit. */
 uint64_t port_after_ms(uint64_t now_ns, int64_t ms);
 

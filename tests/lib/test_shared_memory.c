@@ -8,6 +8,7 @@
 
 #include <dirent.h>
 #include <fenv.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -357,6 +358,36 @@ START_TEST(shared_memory__polls_without_an_answer_become_rare)
 }
 END_TEST
 
+static void *ask_whether_polling_suits(void *suits)
+{
+    const struct call call = {.kind = CALL_ALL_REDUCE, .will_wait = true};
+
+    rdt_thread_lock(groups[0]->thread);
+    *(bool *)suits = polling_suits(&groups[0]->member, &call);
+    rdt_thread_unlock(groups[0]->thread);
+    return NULL;
+}
+
+START_TEST(shared_memory__a_caller_with_a_small_stack_leaves_the_steps_to_the_thread)
+{
+    pthread_attr_t attributes;
+    pthread_t thread;
+    bool suits = false;
+
+    open_neighbours();
+    ask_whether_polling_suits(&suits);
+    ck_assert(suits);
+    pthread_attr_init(&attributes);
+    pthread_attr_setstacksize(&attributes, 192 << 10);
+    ck_assert_int_eq(pthread_create(&thread, &attributes, ask_whether_polling_suits, &suits), 0);
+    pthread_join(thread, NULL);
+    pthread_attr_destroy(&attributes);
+#ifndef __SANITIZE_THREAD__ /* which enlarges small stacks */
+    ck_assert(!suits);
+#endif
+}
+END_TEST
+
 START_TEST(shared_memory__an_invalid_setting_is_refused)
 {
     const struct gradwire_options options = ranks_options(0, 2);
@@ -384,6 +415,8 @@ int main(void)
     tcase_add_test(tcase,
                    shared_memory__a_waiting_caller_sums_in_the_default_mode_and_keeps_its_own);
     tcase_add_test(tcase, shared_memory__polls_without_an_answer_become_rare);
+    tcase_add_test(tcase,
+                   shared_memory__a_caller_with_a_small_stack_leaves_the_steps_to_the_thread);
     tcase_add_test(tcase, shared_memory__an_invalid_setting_is_refused);
     return run_tests(tcase);
 }
