@@ -63,13 +63,15 @@ void dispatch_loop_forget(struct dispatch_loop *loop, uint64_t key)
 
 /* ---------- the connection and its files ---------- */
 
-int gradwire_compute_open(struct gradwire_cluster **out, uint32_t limit, uint32_t group)
+int gradwire_compute_open(struct gradwire_cluster **out, uint32_t limit, uint32_t group,
+                          bool has_new_results)
 {
     struct gradwire_cluster *cluster = calloc(1, sizeof *cluster);
 
     if (!cluster)
         return error_set(GRADWIRE_ENOMEM, "not enough memory");
     cluster->service.where = OPERATION_LOCAL;
+    cluster->service.has_new_results = has_new_results;
     cluster->regions.service = &cluster->service;
     cluster->regions.client_fd = -1;
     cluster->regions.table[MEMORY_REGION] = &cluster->memory;

@@ -15,9 +15,12 @@
 #include <compute/export.h>
 #include <gradwire/cluster.h>
 
+#include <stdbool.h>
+
 /* After gradwire_compute_start_matrices.  The result is for one call, whose operands must stay
- * unchanged until its future is done.  The arguments are those of struct local_threads. */
+ * unchanged until its future is done.  `limit` and `group` are those of struct local_threads.
+ * With `has_new_results`, a search may write to its results before it refuses an operand. */
 COMPUTE_EXPORT int gradwire_compute_open(struct gradwire_cluster **out, uint32_t limit,
-                                         uint32_t group);
+                                         uint32_t group, bool has_new_results);
 
 #endif

@@ -494,14 +494,16 @@ static bool can_write_directly(const struct call_search *search)
 }
 
 /* Among few rows, a survey of A would take a quarter of the time.  Finite floats give finite
- * scores, but the cosine also needs the zero rows, and doubles have a limit. */
+ * scores, but the cosine also needs the zero rows, and doubles have a limit.  A bad value
+ * is then found only after the results have been overwritten. */
 static bool scores_show_bad_values(const struct call_search *search)
 {
     const struct operation *operation = search->operation;
     const struct block *block = &operation->block;
 
-    if (!search->is_direct || block->f64 || block->search.metric == SEARCH_COSINE ||
-        operation->kept[BLOCK_A])
+    if (!search->is_direct || !search->service->has_new_results)
+        return false;
+    if (block->f64 || block->search.metric == SEARCH_COSINE || operation->kept[BLOCK_A])
         return false;
     const struct tiling tiling = plan_exact(block);
     const struct tile smallest = tiling_at(block, tiling, tiling_count(block, tiling) - 1);

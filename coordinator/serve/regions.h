@@ -19,6 +19,7 @@ struct matrix_service {
     enum operation_where where; /* for requests that leave it open */
     double local_cost_max;      /* costlier products and searches go to the nodes; 0: no limit */
     bool check;
+    bool has_new_results; /* they hold nothing yet, so a refused request may have written to them */
     /* Nodes on this machine need no cache, and with --impair they stand for remote ones. */
     enum { SERVICE_DISKS_UNUSED, SERVICE_DISKS_FILES, SERVICE_DISKS_ALL } disks;
     uint64_t memory;          /* of the machine */

@@ -96,7 +96,7 @@ def api() -> ctypes.CDLL:
 def local_api() -> ctypes.CDLL:
     """The same calls, computed in this process."""
     loaded = _declare(library("gradwire_compute"), {
-        "compute_open": (c_int, _RESULT, c_uint32, c_uint32),
+        "compute_open": (c_int, _RESULT, c_uint32, c_uint32, c_bool),
         "compute_product": (c_bool, POINTER(ShortProduct), c_void_p, c_void_p, c_void_p, c_uint32, c_void_p),
         "compute_sum": (c_bool, POINTER(ShortSum), c_void_p, c_uint32, c_void_p),
     })

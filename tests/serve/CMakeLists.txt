@@ -54,7 +54,7 @@ if(NOT GRADWIRE_SANITIZE)
   serve_test(forks forked_workers)
   foreach(case thin_shapes_with_each_kernel bits_of_the_command few_rows best_of_few_rows no_copy_and_no_process
       other_blas_is_left_alone threads_and_forks small_stack ctrl_c whole_models numpy_functions_and_restarts
-      fork_during_the_first_use bad_values_among_few_rows)
+      fork_during_the_first_use bad_values_among_few_rows refused_search_keeps_out)
     serve_test(in_process ${case})
   endforeach()
   foreach(case calls dies forks signals progress)

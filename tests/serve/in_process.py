@@ -125,6 +125,19 @@ def bad_values_among_few_rows():
             expect.assertRaisesRegex(gradwire.InputError, message, gradwire.nearest, a, b, top=top, metric=metric)
 
 
+def refused_search_keeps_out():
+    a, b = integers((9000, 20)), integers((16, 20))
+    with e2e.Place(1, 1) as place, gradwire.Cluster(Service(place, "--standalone", 0).socket) as cluster:
+        for nearest in (gradwire.nearest, cluster.nearest):
+            a[-1, 2] = 0
+            earlier = nearest(-a, b, top=1, metric="dot")
+            expected = [array.copy() for array in earlier]
+            a[-1, 2] = np.nan
+            with expect.assertRaisesRegex(gradwire.InputError, r"a\[8999, 2\] is nan"):
+                nearest(a, b, top=1, metric="dot", out=earlier)
+            same(earlier, expected)
+
+
 def best_of_few_rows():
     """Float32 cannot order the near ties. A search for two matches scores every pair in float64."""
     places = ((1, 0), (1, 1e4), (1e-22, 0), (1e-41, 0), (1e19, 0), (1e37, 0))
@@ -322,6 +335,7 @@ if __name__ == "__main__":
         bits_of_the_command,
         few_rows,
         bad_values_among_few_rows,
+        refused_search_keeps_out,
         best_of_few_rows,
         no_copy_and_no_process,
         other_blas_is_left_alone,

@@ -33,10 +33,10 @@ class InProcess:
     def _limit(self) -> int:
         return self._threads or thread_limit() or 0
 
-    def _call(self) -> Call:
+    def _call(self, has_new_results: bool = False) -> Call:
         api, pointer = local_api(), ctypes.c_void_p()
         connection = LocalConnection(pointer, api.gradwire_cluster_close)
-        check(api.gradwire_compute_open(pointer, self._limit(), cpu_group_number()), api)
+        check(api.gradwire_compute_open(pointer, self._limit(), cpu_group_number(), has_new_results), api)
         call = Call(connection, distribute=False)
         call.counters, call.shows_progress = self.counters, shows_progress(self._progress)
         return call
@@ -64,4 +64,5 @@ class InProcess:
 
     def nearest(self, a: ArrayLike, b: ArrayLike | None, options: _nearest.Options) -> Any:
         a, b = _nearest.rows_of(a), _nearest.rows_of(b)
-        return _nearest.search(self._call(), value_of(a), None if b is None else value_of(b), options).wait()
+        call = self._call(has_new_results=options.out is None)
+        return _nearest.search(call, value_of(a), None if b is None else value_of(b), options).wait()
