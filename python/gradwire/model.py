@@ -92,10 +92,10 @@ class Model:
     _temporary: Path | None = None  # a run directory to delete once its run is complete
 
     def __init__(self, input: int | Sequence[int], layers: Sequence[Layer], loss: str | Json = "cross_entropy", *,
-                 blocks: Json | None = None, fuse: bool = True, math: str = "fast") -> None:
+                 blocks: Json | None = None, fuse: bool = True, math: str | None = None) -> None:
         self._model: Json = {"input": np.atleast_1d(input).tolist(), "layers": list(layers), "loss": loss}
         self._model |= ({"blocks": blocks} if blocks else {}) | ({} if fuse else {"fuse": False})
-        self._model |= {} if math == "fast" else {"math": math}
+        self._model |= {} if math is None else {"math": math}  # an older run has its own default
         answers = "labels" if _data.has_classes(loss, None) else "targets"
         self._data = _data.without_files({"train": {"images": "", answers: ""}})
         self.plan()

@@ -26,7 +26,7 @@ endforeach()
 gradwire_script_test(NAME compat_formats TIMEOUT 180 LABELS compat e2e
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/formats.py ${PROJECT_BINARY_DIR} every_value_is_stated
     same_command_continues switch_without_codec run_on_bad_disks newer_run saved_models newer_group
-    same_command_after_the_end replaced_rules)
+    same_command_after_the_end same_fit_continues replaced_rules)
 foreach(case configs_on_nodes examples)
   compat_test(${case} e2e slow)
 endforeach()

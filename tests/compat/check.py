@@ -14,7 +14,7 @@ from releases import CASES, unneeded_releases
 from workspace import FIXTURES, Workspace
 
 # The changelog gives the upgrade step for each of these.
-CHANGED_DEFAULTS = {"Elastic.__init__.mode": "=None", "Model.__init__.math": "='fast'"}
+CHANGED_DEFAULTS = {"Elastic.__init__.mode": "=None", "Model.__init__.math": "=None"}
 
 
 def changed_default(where, new):

@@ -17,6 +17,7 @@ import sys
 import warnings
 
 import groups
+import numpy as np
 import stopped
 import unfinished
 from cases import free_address, json_lines, moved_data
@@ -224,11 +225,37 @@ def newer_run(work):
     assert_refused_untouched(work, work.path / "new", ["predict new data/test-u8.npy", "eval new new/config.json"])
 
 
-def saved_models(work):
+def import_gradwire(work):
     os.environ["GRADWIRE_BIN"] = str(work.build / "bin")
     sys.path.insert(0, str(SOURCE / "python"))
     import gradwire
 
+    return gradwire
+
+
+def same_fit_continues(work):
+    """A script that asks for fast math, and one that leaves it open, continue their crashed runs of an older format."""
+    gradwire = import_gradwire(work)
+    warnings.filterwarnings("ignore", ".*continuing the unfinished run")
+    x = np.random.default_rng(1).normal(size=(64, 4)).astype(np.float32)
+
+    def fit(out, **options):
+        model = gradwire.Model(4, [{"dense": 8}, "tanh", {"dense": 4}], **options)
+        return model.fit(x, x.argmax(1), out=out, epochs=3, checkpoint_every=2)["weights_xxh3"]
+
+    for math, options in (("fast-0.8", {"math": "fast"}), ("standard", {})):
+        run = work.path / math
+        expected, config = fit(run, math=math), run / "config.json"
+        older = config.read_text().replace('"format": 3', '"format": 2').replace('"fast-0.8"', '"fast"')
+        config.write_text(older.replace('"scale_jpeg": true', '"scale_jpeg": false'))
+        unfinished.reseal_run(run)
+        for name in ("model.safetensors", "summary.json"):
+            (run / name).unlink()
+        assert fit(run, **options) == expected
+
+
+def saved_models(work):
+    gradwire = import_gradwire(work)
     warnings.filterwarnings("ignore", ".*imputed 1 missing value")
 
     def refusal(load):
@@ -310,6 +337,7 @@ CASES = (
     switch_without_codec,
     run_on_bad_disks,
     same_command_after_the_end,
+    same_fit_continues,
     replaced_rules,
     newer_run,
     saved_models,

@@ -64,9 +64,10 @@ class ModelTest(unittest.TestCase):
         fast.save(self.dir / "fast.safetensors")
         loaded = gradwire.Model.load(self.dir / "fast.safetensors")
         np.testing.assert_array_equal(loaded.predict_proba(images[5:8]), fast.predict_proba(images)[5:8])
-        for state, expected in (({}, fast), ({"format": 2}, standard)):  # That format had another default.
-            fast.__setstate__(fast.__getstate__() | state)
-            copy = fast.__sklearn_clone__()
+        older = {"format": 2}  # That format had another default.
+        for model, state, expected in ((on_nodes, {}, fast), (on_nodes, older, standard), (fast, older, fast)):
+            model.__setstate__(model.__getstate__() | state)
+            copy = model.__sklearn_clone__()
             copy.fit(images, labels, epochs=1)
             self.assertEqual(copy.weights_xxh3, expected.weights_xxh3)
         with self.assertRaisesRegex(gradwire.InputError, 'model.math.*must be "fast", .* or "bf16", got "quick"'):
