@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-/* The limits come from tools/bench/data/auto_quality.py; docs/benchmarks/training.md has its
- * results. */
+/* The limits come from tools/bench/data/auto_quality.py, which trains with AdamW on tables and
+ * small sets of images.  Their aim is a score at most 0.5 points below that of sync. */
 #include <coordinator/strategy/auto_quality.h>
 
 #include <coordinator/strategy/round_plan.h>

@@ -28,7 +28,8 @@ static const double worth_another_period = 1.3; /* factor by which it changes at
 
 /* The mean divides what one worker has learned by their number, so each must meet a rare thing
  * often enough itself.  A category needs less than a class, since it has weights of its own.
- * docs/benchmarks/rare-classes.md has the measurements. */
+ * These limits were chosen on synthetic tables, and that for categories on only one.
+ * tools/bench/train/rare_classes.py checks those for classes on public tables. */
 struct exposure {
     double per_worker; /* samples in the whole run */
     double epochs_max; /* that count; later ones add little, and the run may stop early */

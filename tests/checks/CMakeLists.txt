@@ -19,7 +19,6 @@ if(TARGET map-case AND NOT GRADWIRE_SANITIZE) # it preloads libraries, which a s
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/time_map.py ${PROJECT_BINARY_DIR})
 endif()
 gradwire_script_test(NAME check_links LABELS checks quick COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/links.py)
-gradwire_script_test(NAME check_hardware_chart LABELS checks quick COMMAND ${tools}/bench/scaling/curves.py --check)
 gradwire_script_test(NAME check_bench_setup LABELS checks
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/bench_setup.py)
 gradwire_script_test(NAME check_planted_faults TIMEOUT 300 LABELS checks long

@@ -3,7 +3,7 @@
 #define COORDINATOR_ELASTIC_PLAN_QUALITY_H
 
 /* Which modes and codecs a kind of run may use, and what they cost it.  What the user has named is
- * always allowed.  docs/benchmarks/quality.md has the measurements behind these rules. */
+ * always allowed.  docs/design/scheduling.md gives the reasons for these rules. */
 
 #include <coordinator/elastic/plan/input.h>
 #include <coordinator/elastic/plan/policy.h>

@@ -23,23 +23,23 @@ class Case(NamedTuple):
 
 _TRANSPORT = Suite("transport/headline.py", "transport.md", programs=("cc",))
 _WITH_QUIC = _TRANSPORT._replace(libraries=("libngtcp2 >= 1.11", "libngtcp2_crypto_gnutls", "gnutls"))
-_ALL_REDUCE = Suite("train/all_reduce_headline.py", "all-reduce.md", ("torch",), ("mpirun", "tc", "chrt", "hostname"))
+_ALL_REDUCE = Suite("train/all_reduce_headline.py", "transport.md", ("torch",), ("mpirun", "tc", "chrt", "hostname"))
 _MATRICES = Suite("matmul/headline.py", "matrices.md", ("dask.array", "faiss", "psutil", "scipy", "threadpoolctl"))
-_SEARCHES = _MATRICES._replace(page="neighbours.md", files=("$DATA/embeddings.npy",))
+_SEARCHES = _MATRICES._replace(page="matrices.md", files=("$DATA/embeddings.npy",))
 _MATRIX_NODES = _MATRICES._replace(
     modules=(*_MATRICES.modules, "distributed"),
     programs=("cc",),
     files=("$RIVALS/mpi/bin/mpirun", "$RIVALS/mpi/lib/libscalapack.so"),
 )
 _AVERAGING = Suite("train/slow_headline.py", "training.md", ("torch",), files=("/usr/share/datasets/fashion-mnist",))
-_LOSSY_ALL_REDUCE = Suite("train/lossy_headline.py", "all-reduce.md", ("torch",), ("chrt",))
+_LOSSY_ALL_REDUCE = Suite("train/lossy_headline.py", "transport.md", ("torch",), ("chrt",))
 _LOSSY_TRAINING = _AVERAGING._replace(script="train/lossy_headline.py")
 _MLP = Suite("nn/headline.py", "training.md", ("jax", "torch"), ("c++",), files=("/usr/share/datasets/fashion-mnist",))
 _RESNET = Suite("nn/headline.py", "training.md", ("onnx", "torch"), packages=("onnxruntime", "openvino"))
-_ELASTIC = Suite("train/elastic_headline.py", "elastic.md", ("torchft",), files=("/usr/share/dictd/gcide.dict.dz",))
+_ELASTIC = Suite("train/elastic_headline.py", "pytorch.md", ("torchft",), files=("/usr/share/dictd/gcide.dict.dz",))
 _FINETUNE = Suite(
     "finetune/headline.py",
-    "finetune.md",
+    "pytorch.md",
     ("datasets", "peft", "psutil", "trl"),
     files=("$DATA/gsm8k.jsonl", "$DATA/banking77.csv"),
     model="HuggingFaceTB/SmolLM2-135M-Instruct",

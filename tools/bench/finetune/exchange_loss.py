@@ -5,7 +5,7 @@ Pretrained models learn BANKING77's classes with the adapter, batch, rate, sched
 small files. The members are real processes, and all must work. Nothing is timed. Needs root, a build and torchft.
 
 Each result is appended to the file, with its commit, and runs that the file has are skipped. Without --sides, the
-other options select from the published study, whose most important runs come first.
+other options select from the whole study, whose most important runs come first.
 """
 import argparse
 import collections

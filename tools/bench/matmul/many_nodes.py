@@ -4,6 +4,10 @@
   simulated  the production dispatcher among modelled nodes of 100 GFLOP/s on gigabit, in virtual time
   real       a small search on real local processes: its bytes beside the model's, and its result against one process
 
+In the simulation, only the coordinator has the input. Links carry whole messages and are shared fairly, without loss,
+congestion control or handshakes. Nodes answer the real messages after a modelled time. The times leave out joining,
+and writing a search's final file. The program sim_matmul_model simulates other shapes, cached matrices and int8.
+
 Needs a release build with the target sim_matmul_model, and NumPy. Each real node takes about 10 MiB.
 """
 
@@ -26,7 +30,9 @@ import numpy as np
 import tables
 from machines import RunFailed
 
-# The coordinator's CPU time outside the dispatcher. docs/benchmarks/matrices.md says how it was measured.
+# The coordinator's CPU time outside the dispatcher, as measured over loopback on a Xeon at 2 GHz. The cost of a message
+# is from `rdt-bench ping`, and that of a byte from the event loop of a product with a large result. The two stored
+# costs are equal shares of the merging threads' time in the search of `real`. A real network card may cost more.
 _COSTS = "message_ns 18000 byte_ns 3 stored_byte_ns 9 stored_row_ns 420 timed 1"
 _JOBS = {
     "search-1m": "rows 1e6 values 384",

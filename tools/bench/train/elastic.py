@@ -53,8 +53,8 @@ def ordered_runs(results: Results) -> Iterator[Run]:
         yield from (run.with_seed(seed) for run in [RESTART, *ALONE["lora"], LORA])
 
 
-def is_published(run: Run) -> bool:
-    """Whether the results page needs the run."""
+def is_main_run(run: Run) -> bool:
+    """Whether the run is measured without --all."""
     if run.is_peer:
         return run.link == "wifi" and run.seed == 0
     has_all_seeds = run.machines == 1 or (run.link == "wifi" and run.with_seed(0) in GROUPS)
@@ -90,7 +90,7 @@ def measure(runs: list[Run], setup: dict[str, str], results: Results, options: a
 
 def measure_all(setup: dict[str, str], results: Results, options: argparse.Namespace) -> None:
     def is_wanted(run: Run) -> bool:
-        return not results.has(run) and (options.all or is_published(run)) and bool(options.only.search(str(run)))
+        return not results.has(run) and (options.all or is_main_run(run)) and bool(options.only.search(str(run)))
 
     estimated_s = 0.0
     for runs in batches(results, is_wanted):
@@ -112,7 +112,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--list", action="store_true", help="print the remaining runs, and when each would end")
     parser.add_argument("--only", type=pattern, default="", metavar="REGEX", help="the runs whose names match")
-    parser.add_argument("--all", action="store_true", help="also the runs that the results page does not show")
+    parser.add_argument("--all", action="store_true", help="also LoRA, and all seeds and links of each side")
     parser.add_argument("--json", type=Path, metavar="FILE", help="append the results to FILE")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="keep the logs in DIR")
     options = parser.parse_args()

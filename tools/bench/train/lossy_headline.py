@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""The scoreboard's short exchanges on a long and lossy link. all-reduce.md and training.md give the methods."""
+"""The scoreboard's short exchanges on a long and lossy link. transport.md and training.md give the methods."""
 
 import json
 import os

@@ -3,7 +3,7 @@
 
 One process plays all members. Gradients pass through the library's codecs, and rounds are those of merge_rules.py.
 Needs a build (in build, or $GRADWIRE_BUILD), dict-gcide, dataset-fashion-mnist, and banking77.csv in $DATA.
-The machine need not be idle. The published study takes about 35 minutes of one core.
+The machine need not be idle. The default study takes about 35 minutes of one core.
 
 Each result is appended to the file, and runs that the file has are skipped. A grid has the form
 "TASK/OPTIMIZER STEPS EXCHANGE MEMBERS SEED", and each part may be a list: "gpt/adam,cnn/sgd 600 rot4,rot6 2,4 0,1,2".
@@ -21,6 +21,11 @@ exchanges:
 
 An optimizer such as adam has a warm-up and a linear decay. As adam-cold it has the full rate from the first step, and a
 tenth of it in the last fifth of the run.
+
+The limits of docs/design/scheduling.md aim at a held-out loss at most 1 % above that of exact steps, and at most 1.5
+times the error in a precise fit. With --codecs, each job gets the fewest bits that the default may choose, and the aim
+is 2 % in the mean of three seeds. The models are small, the runs are short and the rates are not tuned, which favours
+rounds.
 """
 
 import argparse
@@ -94,7 +99,7 @@ def show(runs: list[Run], results: dict[Run, records.Record]) -> None:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("results", type=Path, help="a file of JSON lines")
-    parser.add_argument("grids", nargs="*", default=STUDY, metavar="GRID", help="default: the published study")
+    parser.add_argument("grids", nargs="*", default=STUDY, metavar="GRID", help="default: the study of the limits")
     studies = parser.add_mutually_exclusive_group()
     studies.add_argument("--auto", dest="study", action="store_const", const=AUTO_STUDY, help="the study of mode auto")
     studies.add_argument(

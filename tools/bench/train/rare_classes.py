@@ -2,6 +2,9 @@
 # SPDX-License-Identifier: MIT
 """The recall of each class with train.strategy=auto, against one node, on imbalanced tables.
 
+The tables are UCI data sets from the R package mlbench, and each run has the configuration of `init`. The planner is
+told that it has equal nodes at 100 Mbit/s, so the results do not depend on the machine.
+
 It needs Debian's r-cran-mlbench, the Python package rdata, and the build target assumed_cluster, with
 which one process computes the workers of a whole cluster. It prints one JSON line for each run."""
 

@@ -2,7 +2,9 @@
 # SPDX-License-Identifier: MIT
 """Maps librdt's time over the ideal on links with loss, jitter and bunches, in virtual time.
 
-The results are the same on any machine, however busy. docs/benchmarks/transport.md gives the method.
+The results are the same on any machine, however busy. docs/benchmarks/transport.md defines the figures,
+and map_cases.py has the links and the ideal times. A stream is timed after its first fifth, with two seeds. The time of
+an exchange is the mean of 12 to 400, so a change of the library can move a lossy case by chance.
 Build the target map-case first, and set GRADWIRE_BUILD if the build directory is not `build`.
 """
 

@@ -2,7 +2,7 @@
 """Statistics of one member's own gradients over a few steps, and the limits within which they suit rounds.
 
 An average of local steps resembles exact steps only if each member's gradient resembles that of the batch. The limits
-come from the study in docs/benchmarks/quality.md.
+were chosen with `tools/bench/train/quality.py --auto`, so that its small jobs end about as well as a plain loop.
 """
 
 import functools
