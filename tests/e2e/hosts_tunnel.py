@@ -288,6 +288,7 @@ def no_second_question():
         read_question(terminal)
         os.write(terminal, b"sesame\n")
         wait_for(run, "2/2 nodes joined")
+        wait_for(run, "measured node=locked")  # Its own report of the join comes later, through ssh.
         kill_ssh_to("locked")
         wait_for(run, r"Permission denied.* A second login must work without any question\n")
         finish(place.coordinator("stop", "service"))
