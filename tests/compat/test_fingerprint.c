@@ -13,7 +13,8 @@ enum { RELEASED_KINDS = 18, RELEASED_LOSSES = 4, SEED = 1, LEAF = 32 };
 static const char mlp[] = "{\"input\":[9],\"layers\":[{\"dense\":8},\"relu\",{\"dense\":4}],"
                           "\"loss\":\"cross_entropy\"}";
 static const char cnn[] = "{\"input\":[6,6],\"layers\":[{\"conv\":4,\"kernel\":3},\"batch_norm\","
-                          "\"gelu\",\"flatten\",{\"dense\":3}],\"loss\":\"huber\"}";
+                          "\"gelu\",\"flatten\",{\"dense\":3}],\"loss\":\"huber\","
+                          "\"math\":\"standard\"}"; /* as in a stored run that names none */
 
 /* From the libnn of release 0.2.0. */
 static const uint64_t mlp_released = UINT64_C(0xac44178de2e1e805);
