@@ -101,11 +101,11 @@ class Publishing(InTree):
     def test_losses_and_failures_are_shown(self):
         for name in ("README.md", "docs/benchmarks/README.md"):
             self.write(name, f"before\n{pages.BEGIN}stale\n{pages.END}after\n")
-        files = pages.generate(board(product=result(1, 0.5, 3), elastic={"error": ""}), self.tree)
+        files = pages.generate(board(loopback=result(1, 0.5, 3), embeddings={"error": ""}), self.tree)
         _, picture, page, readme = files.values()
         self.assertIn("| **0.50** (0.25 to 1.50) | P, tuned | 2.00, 1.00 |", page)
         self.assertIn("**Failed**", page)
-        self.assertRegex(readme, r"(?s)^before\n.*one core: 0.50 times the speed of P\.\n.*: failed\..*after\n$")
+        self.assertRegex(readme, r"(?s)^before\n.*not always win.*: failed\..*loopback: 0.50 times .* P\..*after\n$")
         self.assertNotIn("stale", readme)
         self.assertIn("0.50 times the speed of P", ElementTree.fromstring(picture).itertext())
 
@@ -128,7 +128,7 @@ class Publishing(InTree):
         self.assertRegex(page, r"over loopback.* 3.00 .*\| 2 \|\n(?s:.*)Run 2 .* def .*: other")
         self.assertRegex(page, r"median.* 3.00 .*\| 3 \|\n(?s:.*)Run 3 .* 123 .*: other")
         self.assertRegex(page, r"percentile.*Not measured yet[ |]*\n")
-        self.assertIn("the CPU, which was: some; other.", (self.tree / "README.md").read_text())
+        self.assertIn("one computer (some; other)", (self.tree / "README.md").read_text())
         last = scores.load(published)
         for path, text in pages.generate(last, self.tree).items():
             self.assertEqual(path.read_text(), text)

@@ -73,5 +73,5 @@ CASES = {
     "finetune": Case(_FINETUNE, "Fine-tuning with a long shared instruction on one core", 470),
     "finetune-two": Case(_FINETUNE, "Fine-tuning on worked answers on two machines", 340),
 }
-# The README repeats these cases beside the chart. They must include losses.
-HEADLINES = ("lossy-link-15s", "loopback", "all-reduce-unlimited", "product", "embeddings", "elastic")
+# The README repeats these cases. They must include losses.
+HEADLINES = ("lossy-link-15s", "lossy-all-reduce", "embeddings", "loopback", "all-reduce-unlimited")

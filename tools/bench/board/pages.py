@@ -69,11 +69,14 @@ def _table(board: Record) -> Iterator[str]:
 
 
 def _headlines(board: Record) -> Iterator[str]:
-    yield f"![{_CHART_TITLE}](docs/benchmarks/scoreboard.svg)\n"
-    for name in HEADLINES:
-        yield f"- {CASES[name].title}: {scores.verdict(board['cases'][name])}."
+    def claim(name: str) -> str:
+        return f"- {CASES[name].title}: {scores.verdict(board['cases'][name])}."
+
+    wins = [name for name in HEADLINES if (scores.ratio(board["cases"][name]) or 0) >= 1]
     cpus = dict.fromkeys(scores.setup_of(board, name)["CPU"] for name in _measured(board))
-    yield f"\nMost of these ratios depend on the CPU, which was: {'; '.join(cpus)}."
+    yield from map(claim, wins)
+    yield f"\nAll ran on one computer ({'; '.join(cpus)}). The links were emulated. Gradwire does not always win:\n"
+    yield from (claim(name) for name in HEADLINES if name not in wins)
 
 
 def _with_block(page: Path, lines: Iterable[str]) -> str:
