@@ -37,6 +37,7 @@ from gradwire.cli import _finetune
 from gradwire.finetune.job import _command
 from gradwire.finetune.job._directory import fill_directory
 from gradwire._devices import Device
+from gradwire._hosting.local import _machine
 from gradwire.finetune.plan import _choice
 from gradwire.finetune.data import _formats
 from gradwire.finetune.train import _member
@@ -138,8 +139,9 @@ class Case(unittest.TestCase):
 
     def give_cpu(self, *, has_bfloat16):
         """Whatever this machine has."""
-        self.enterContext(mock.patch.object(_devices, "cpu_with",
-                                            lambda memory: Device("cpu", "CPU", memory, has_bfloat16)))
+        for module in (_devices, _machine):  # of a member, and of the host that plans for it
+            self.enterContext(mock.patch.object(module, "cpu_with",
+                                                lambda memory: Device("cpu", "CPU", memory, has_bfloat16)))
 
     def prepare(self, name, contents=None, context=None, **options):
         """Returns the report, and the words of the token file."""
