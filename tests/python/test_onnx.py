@@ -53,9 +53,10 @@ class OnnxTest(unittest.TestCase):
 
     def check(self, model, x):
         model.save(self.file)
-        outputs, (predictions, scores) = self.infer(x), model._predict(x)
+        outputs, predictions = self.infer(x), model.predict(x)
         self.assertEqual(outputs["prediction"].shape, predictions.shape)
-        if scores.size:
+        if model._ready()._loaded.score_count:
+            scores = model.predict_proba(x)
             self.assertGreater(scores.std(0).min(), 1e-4, "constant outputs would prove nothing")
             np.testing.assert_allclose(outputs.get("probabilities", outputs.get("scores")), scores, atol=1e-5)
             self.assertEqual(outputs["prediction"].tolist(), predictions.tolist())
