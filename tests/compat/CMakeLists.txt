@@ -25,7 +25,7 @@ foreach(case unfinished_searches unfinished_searches_0_7_0 resume_auto resume_au
 endforeach()
 gradwire_script_test(NAME compat_formats TIMEOUT 180 LABELS compat e2e
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/formats.py ${PROJECT_BINARY_DIR} every_value_is_stated
-    same_command_continues switch_without_codec run_on_bad_disks newer_run saved_models newer_group
+    same_command_continues switch_without_codec run_on_bad_disks newer_run newer_group
     same_command_after_the_end same_fit_continues replaced_rules)
 foreach(case configs_on_nodes examples)
   compat_test(${case} e2e slow)
@@ -49,6 +49,8 @@ if(NOT GRADWIRE_SANITIZE)
   endforeach()
   gradwire_script_test(NAME compat_group_formats TIMEOUT 180 LABELS compat e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/formats.py ${PROJECT_BINARY_DIR} group_on_bad_disks)
+  gradwire_script_test(NAME compat_saved_models TIMEOUT 180 LABELS compat e2e
+    COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/formats.py ${PROJECT_BINARY_DIR} saved_models)
   gradwire_label("quick;python/" compat_signatures compat_matrix_service)
   gradwire_label("lib/;coordinator/serve/;${matrix_folders}" compat_matrix_service)
   foreach(case elastic_c group_directory tickets elastic_c_0_4_0 group_directory_0_4_0 stored_status
