@@ -18,7 +18,11 @@
 
 enum {
     HTTP_CONNECTIONS_MAX = 256,
-    HTTP_STACK_LEN = 1 << 20, /* of each connection's thread; loading a model takes a third */
+#ifdef __SANITIZE_THREAD__
+    HTTP_STACK_LEN = 2 << 20, /* its own thread-local state takes 768 KiB of that */
+#else
+    HTTP_STACK_LEN = 1 << 20, /* of each connection's thread; the deepest JSON takes 650 KiB */
+#endif
     HTTP_IDLE_S = 30,
     HTTP_APIS_MAX = 2,
     HTTP_EVENTS_MIN_MS = 1000, /* between the events of a stream */

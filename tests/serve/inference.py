@@ -170,6 +170,8 @@ def tables():
             assert "Atlantis" in str(response["parameters"]), response
             with_nan = json.dumps({"inputs": inputs}).replace("null", "NaN").encode()
             assert service.request(f"{path}/infer", with_nan)["outputs"] == response["outputs"]
+        deepest = b'[{"a":' + b'{"a":' * 2040 + b"1" + b"}" * 2040 + b"}]"  # It must fit a connection's stack.
+        service.request(f"{path}/infer", deepest, expect=400)
         assert "'town'" in service.request(f"{path}/infer", {"inputs": inputs[1:]}, expect=400)["error"]
         for wrong, text in (([{**inputs[0], "name": "twon"}, *inputs[1:]], "unknown input 'twon'; missing: 'town' ("),
                             ([tensor([1], "area")], "unknown input 'area'; missing: 'rooms', 'size', 'town', 'pet' ("),
