@@ -5,28 +5,17 @@
 #include <cluster/util/clock.h>
 #include <cluster/util/cpu_group.h>
 #include <cluster/util/numbers.h>
-#include <cluster/util/text.h>
+#include <compute/model.h>
 #include <compute/stack.h>
 #include <compute/threads.h>
 #include <coordinator/inference/dataset_outputs.h>
-#include <coordinator/inference/loaded_model.h>
 #include <coordinator/inference/prediction.h>
 
-#include <fenv.h>
-#include <locale.h>
 #include <math.h>
 #include <stdlib.h>
 
-static_assert(COMPUTE_REPORT_MAX > NN_NOTES_MAX * sizeof(struct nn_error){0}.text, "all notes fit");
-
 /* Of one thread in one call, which is about a tenth of a second. */
 static const double call_cost_max = 0x1p33;
-
-struct compute_model {
-    struct loaded_model loaded;
-    struct model_memory memory;
-    locale_t c_locale;
-};
 
 /* Reading the limits takes longer than many predictions, so a thread keeps them for a second. */
 static struct machine_limits recent_machine(void)
@@ -40,56 +29,6 @@ static struct machine_limits recent_machine(void)
         expiry_ns = now_ns + NS_PER_S;
     }
     return machine;
-}
-
-static int fail(int code, const char *reason, char report[COMPUTE_REPORT_MAX])
-{
-    text_format(report, COMPUTE_REPORT_MAX, "%s", reason);
-    return code;
-}
-
-/* A part of a call that runs the command's code. */
-struct step {
-    int (*run)(void *context, char report[COMPUTE_REPORT_MAX]);
-    void *context;
-    locale_t locale;
-    char *report;
-    int code;
-};
-
-/* The command's results rest on the locale and the floating-point mode of its threads. */
-static void *run_step(void *arg)
-{
-    struct step *step = arg;
-    const locale_t locale = uselocale(step->locale);
-    fenv_t floating_point;
-
-    fegetenv(&floating_point);
-    nn_thread_init();
-    step->code = step->run(step->context, step->report);
-    fesetenv(&floating_point);
-    uselocale(locale);
-    return NULL;
-}
-
-static int run_as_command(const struct compute_model *model,
-                          int (*run)(void *context, char report[COMPUTE_REPORT_MAX]), void *context,
-                          char report[COMPUTE_REPORT_MAX])
-{
-    struct step step = {
-        .run = run, .context = context, .locale = model->c_locale, .report = report};
-
-    if (!compute_with_stack(run_step, &step))
-        return fail(EXIT_OTHER, "cannot start a thread with a larger stack", report);
-    return step.code;
-}
-
-static int report_notes(const struct nn_notes *notes, char report[COMPUTE_REPORT_MAX])
-{
-    report[0] = '\0';
-    for (size_t i = 0; i < notes->count; i++)
-        text_append(report, COMPUTE_REPORT_MAX, "%s\n", notes->lines[i].text);
-    return EXIT_DONE;
 }
 
 struct loading {
@@ -107,14 +46,14 @@ static int load(void *context, char report[COMPUTE_REPORT_MAX])
     model_memory_init(&model->memory, 0);
     if (loaded_model_read_config(&model->loaded, loading->config, &error) < 0 ||
         loaded_model_read_weights(&model->loaded, loading->weights, &model->memory, &error) < 0)
-        return fail(EXIT_USAGE, error.text, report);
+        return compute_fail(EXIT_USAGE, error.text, report);
     if (prediction_has_classes(setup) && prediction_width(setup) > PREDICTION_CLASSES_MAX)
-        return fail(EXIT_USAGE, "float32 cannot number so many classes", report);
+        return compute_fail(EXIT_USAGE, "float32 cannot number so many classes", report);
     const struct machine_limits machine = machine_here();
 
     model_memory_set_limit(&model->memory,
                            budget_for(&machine, &(struct demand){.threads = 1}).heap_len);
-    return report_notes(&setup->notes, report);
+    return compute_report_notes(&setup->notes, report);
 }
 
 int gradwire_compute_model_open(struct compute_model **out, const char *config, const char *weights,
@@ -126,10 +65,11 @@ int gradwire_compute_model_open(struct compute_model **out, const char *config, 
         model->c_locale = newlocale(LC_ALL_MASK, "C", (locale_t)0);
     if (!model || !model->c_locale) {
         free(model);
-        return fail(EXIT_OTHER, "not enough memory to load the model", report);
+        return compute_fail(EXIT_OTHER, "not enough memory to load the model", report);
     }
     const struct setup *setup = &model->loaded.setup;
-    const int code = run_as_command(model, load, &(struct loading){model, config, weights}, report);
+    const int code =
+        compute_as_command(model, load, &(struct loading){model, config, weights}, report);
 
     if (code != EXIT_DONE) {
         gradwire_compute_model_free(model);
@@ -184,8 +124,8 @@ static int parse(void *context, char report[COMPUTE_REPORT_MAX])
     const int err = nn_data_parse(parsing->out, setup->schema, &contents, &options, &notes, &error);
 
     if (err < 0)
-        return fail(err == NN_ENOMEM ? EXIT_OTHER : EXIT_USAGE, error.text, report);
-    return report_notes(&notes, report);
+        return compute_fail(err == NN_ENOMEM ? EXIT_OTHER : EXIT_USAGE, error.text, report);
+    return compute_report_notes(&notes, report);
 }
 
 int gradwire_compute_samples_open(struct compute_samples *samples,
@@ -193,18 +133,11 @@ int gradwire_compute_samples_open(struct compute_samples *samples,
                                   const struct compute_input *input,
                                   char report[COMPUTE_REPORT_MAX])
 {
-    struct block block = model->loaded.block;
     struct nn_data data = {.samples = NULL};
     struct parsing parsing = {&data, &model->loaded.setup, input};
-    const int code = run_as_command(model, parse, &parsing, report);
+    const int code = compute_as_command(model, parse, &parsing, report);
 
-    if (code != EXIT_DONE)
-        return code;
-    block.m = nn_dataset_count(data.samples);
-    *samples = (struct compute_samples){.data = data.samples,
-                                        .count = block.m,
-                                        .is_worth_threads = inference_threads_max(&block) > 1};
-    return EXIT_DONE;
+    return code == EXIT_DONE ? compute_take_samples(samples, model, data.samples, report) : code;
 }
 
 void gradwire_compute_samples_close(struct compute_samples *samples)
@@ -289,7 +222,7 @@ static int run_pass(void *context, char report[COMPUTE_REPORT_MAX])
     struct nn_error error;
     const int code = dataset_pass_run(predicting->pass, predicting->helpers, &error);
 
-    return code == EXIT_DONE ? EXIT_DONE : fail(code, error.text, report);
+    return code == EXIT_DONE ? EXIT_DONE : compute_fail(code, error.text, report);
 }
 
 int gradwire_compute_predict(struct compute_model *model, struct compute_samples *samples,
@@ -322,7 +255,7 @@ int gradwire_compute_predict(struct compute_model *model, struct compute_samples
     struct predicting predicting = {&pass, helpers.pool ? &helpers : NULL};
 
     pass.block.m = samples_of_call(pass.block, helpers.pool ? threads : 1);
-    const int code = run_as_command(model, run_pass, &predicting, report);
+    const int code = compute_as_command(model, run_pass, &predicting, report);
 
     compute_threads_return(helpers.pool);
     cpu_group_use(&group, 0); /* a forked child may still have the descriptor */

@@ -3,7 +3,7 @@
 #define COMPUTE_PREDICT_H
 
 /*
- * Predictions for samples in the caller's memory, with the loader and the engine of the command
+ * Predictions in the caller's process, with the loader and the engine of the command
  * `predict`.  python/gradwire/_loaded_model.py mirrors these declarations.
  *
  * Threads may share a model, but the child of a fork must open its own.  The functions that can

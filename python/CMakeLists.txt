@@ -3,11 +3,11 @@
 # The native files of the wheel.  A wheel holds no symbolic links, so the libraries get their
 # unversioned names.
 add_custom_target(wheel_contents)
-add_dependencies(wheel_contents coordinator node gradwire gradwire_compute rdt_shared)
+add_dependencies(wheel_contents coordinator node gradwire gradwire_compute gradwire_files rdt_shared)
 
 install(TARGETS coordinator node RUNTIME DESTINATION gradwire/bin COMPONENT python)
 install(FILES $<TARGET_FILE:gradwire> DESTINATION gradwire/lib RENAME libgradwire.so COMPONENT python)
-install(TARGETS gradwire_compute LIBRARY DESTINATION gradwire/lib COMPONENT python)
+install(TARGETS gradwire_compute gradwire_files LIBRARY DESTINATION gradwire/lib COMPONENT python)
 install(FILES $<TARGET_FILE:rdt_shared> DESTINATION gradwire/lib RENAME librdt.so COMPONENT python)
 
 # These go to the environment's share/.

@@ -124,6 +124,10 @@ LAYERS = {
     # What the Python package computes in the caller's process.
     "compute/":             ({"cluster/", "blocks/", "nn/include/"}, ANY),
     "compute/predict.c":    ({"compute/", "cluster/", "coordinator/", "nn/include/"}, ANY),
+    "compute/model.c":      ({"compute/", "cluster/", "coordinator/"}, ANY),
+    "compute/model.h":      ({"compute/", "coordinator/"},   ANY),
+    "compute/sample_file.c": ({"compute/", "cluster/", "coordinator/", "nn/include/"}, ANY),
+    "compute/sample_file.h": ({"compute/", "train/"},        ANY),
     "compute/matrices/":    ({"cluster/", "blocks/", "compute/", "coordinator/", "lib/include/", "lib/src/error.h",
                               "lib/src/matrix/service_future.h"} | PUBLIC, ANY),
     "node/":                ({"cluster/", "train/", "blocks/"} | PUBLIC, ANY),

@@ -28,6 +28,7 @@ struct result {
 };
 
 static _Thread_local struct result *latest;
+static _Thread_local table_converter_fn *in_process;
 
 static int fail(struct nn_converted *out, int code, const char *problem, const char *cause)
 {
@@ -89,13 +90,11 @@ static uint64_t key_of(const struct python_command *command, const struct nn_con
     return key;
 }
 
-/* The child gets the bytes that libnn has recognized, which may have been gzipped or replaced.
+/* Python gets the bytes that libnn has recognized, which may have been gzipped or replaced.
  * Returns 0 or an errno. */
-static int start(struct python_child *child, const struct python_command *command,
-                 const struct nn_conversion *request, int output)
+static int write_input(int input, const struct nn_conversion *request)
 {
-    const int input = memfd_create("table", MFD_CLOEXEC);
-    int err = input < 0 ? errno : 0;
+    int err = 0;
 
     for (size_t done = 0; !err && done < request->len;) {
         const ssize_t len =
@@ -106,10 +105,6 @@ static int start(struct python_child *child, const struct python_command *comman
         else if (errno != EINTR)
             err = errno;
     }
-    if (!err)
-        err = python_child_open(child, command, input, output);
-    if (input >= 0)
-        close(input);
     return err;
 }
 
@@ -124,22 +119,45 @@ static int read_answer(struct result *result, int pipe)
                    : table_converter_parse(&result->converted, result->answer);
 }
 
-static int convert(struct result *result, struct python_command *command,
-                   const struct nn_conversion *request)
+static int ask_child(struct result *result, const struct python_command *command, int input)
 {
     struct python_child child = {.pid = 0};
-    const int output = result->converted.fd = memfd_create("converted table", MFD_CLOEXEC);
-
-    if (output < 0)
-        return fail(&result->converted, NN_EIO, "cannot be converted: ", strerror(errno));
-    add_number(command, "--output=", (unsigned)output);
-    const int cause = start(&child, command, request, output);
+    const int cause = python_child_open(&child, command, input, result->converted.fd);
     const int err = cause
                         ? fail(&result->converted, NN_EIO, "cannot start Python: ", strerror(cause))
                         : read_answer(result, child.output);
 
     python_child_close(&child);
-    result->converted.len = (size_t)lseek(output, 0, SEEK_END);
+    return err;
+}
+
+static int ask_in_process(struct result *result, struct python_command *command, int input)
+{
+    add_number(command, "--input=", (unsigned)input);
+    if (command->lacks_memory)
+        return fail(&result->converted, NN_ENOMEM, "not enough memory to convert it", "");
+    in_process(command->words, result->answer, ANSWER_MAX);
+    return table_converter_parse(&result->converted, result->answer);
+}
+
+static int convert(struct result *result, struct python_command *command,
+                   const struct nn_conversion *request)
+{
+    const int output = result->converted.fd = memfd_create("converted table", MFD_CLOEXEC);
+    const int input = output < 0 ? -1 : memfd_create("table", MFD_CLOEXEC);
+    const int cause = input < 0 ? errno : write_input(input, request);
+    int err;
+
+    if (cause) {
+        err = fail(&result->converted, NN_EIO, "cannot be converted: ", strerror(cause));
+    } else {
+        add_number(command, "--output=", (unsigned)output);
+        err =
+            in_process ? ask_in_process(result, command, input) : ask_child(result, command, input);
+        result->converted.len = (size_t)lseek(output, 0, SEEK_END);
+    }
+    if (input >= 0)
+        close(input);
     return err;
 }
 
@@ -166,11 +184,19 @@ static int run(struct nn_converted *out, struct python_command *command,
     return err;
 }
 
+void table_converter_use(table_converter_fn *function)
+{
+    in_process = function;
+}
+
 int table_converter_run(struct nn_converted *out, const struct nn_conversion *request)
 {
-    struct python_command command;
+    const char *verb = formats[request->format].verb;
+    struct python_command command = {.count = 0};
 
-    if (!python_command_open(&command, formats[request->format].verb))
+    if (in_process)
+        python_command_add(&command, "", verb);
+    else if (!python_command_open(&command, verb))
         return lack_python(out, request);
     if (request->format == NN_WORKBOOK)
         add_sheet_options(&command, request);

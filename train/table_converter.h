@@ -13,6 +13,13 @@
 
 #include <nn/data.h>
 
+/* Runs gradwire._records within this process.  `words` are its verb and options, and end with NULL.
+ * It writes its lines to `answer`, as a string of less than `cap` bytes. */
+typedef void table_converter_fn(char *const *words, char *answer, size_t cap);
+
+/* This thread then calls that function instead of starting the child.  NULL undoes it. */
+void table_converter_use(table_converter_fn *function);
+
 /* For nn_source.convert. */
 int table_converter_run(struct nn_converted *out, const struct nn_conversion *request);
 

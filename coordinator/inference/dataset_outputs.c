@@ -25,7 +25,7 @@ struct run {
     bool restores_targets;
     uint64_t batch;                 /* samples */
     float *memory[THREAD_POOL_MAX]; /* of each thread that has had a batch: inputs, then outputs */
-    _Atomic bool has_failed;
+    _Atomic bool has_failed, has_changed_file;
     _Atomic uint64_t first_not_finite; /* the sample; UINT64_MAX: there is none */
 };
 
@@ -86,6 +86,8 @@ static bool run_batch(struct run *run, uint64_t done, uint32_t thread)
         nn_dataset_rows(pass->data, &run->normalize, first, block.m, run->memory[thread]);
     float *outputs = run->memory[thread] + run->batch * block.k;
 
+    if (!samples)
+        run->has_changed_file = true;
     if (!samples || !inference_run(pass->model, &block, run->helpers, samples, outputs))
         return false;
     if (run->restores_targets)
@@ -150,6 +152,11 @@ int dataset_pass_run(const struct dataset_pass *pass, struct layer_threads *help
     run_batches(&run, threads);
     for (uint32_t i = 0; i < threads; i++)
         nn_floats_free(run.memory[i]);
+    if (run.has_changed_file) {
+        text_format(error->text, sizeof error->text,
+                    "the file was modified or became unreadable while it was being read");
+        return EXIT_OTHER;
+    }
     if (run.has_failed)
         return lack_memory(error);
     if (run.first_not_finite == UINT64_MAX)

@@ -12,6 +12,10 @@ struct nn_source datasets_source(const struct config_data *data, bool is_test);
 struct nn_data_options datasets_options(const struct config *config);
 struct nn_data_options datasets_model_options(const struct setup *setup);
 
+/* How to load all of a file or folder of new samples for a trained model. */
+struct nn_source datasets_new_samples(const struct setup *setup, const char *path,
+                                      struct nn_data_options *options);
+
 /* Returns -1.  text NULL: keeps the error's. */
 int datasets_fail(struct nn_error *error, const char *key, const char *text);
 

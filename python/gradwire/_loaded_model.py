@@ -14,12 +14,14 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from ._coordinator import Json, failure, to_json
+from ._coordinator import FilePath, Json, failure, to_json
+from ._daemon_call import DaemonCall
 from ._frames import FILE, FrameParts
 from ._memory_file import memory_file
 from ._messages import reword
 from ._native import library
 from ._owned import cpu_group_number
+from ._sample_file import SampleFile
 from ._thread_limit import thread_limit
 from ._warnings import warn_caller, warning_in
 
@@ -137,6 +139,18 @@ class LoadedModel:
         self.score_count: int = shape.score_count
         self.has_classes: bool = shape.has_classes
 
+    def _compute(self, samples: _Samples, wants_scores: bool, notes: list[str]) -> NDArray[np.float32]:
+        out = np.empty((samples.count, self.score_count if wants_scores else self.answer_count), np.float32)
+        report = _Report()
+        if samples.is_worth_threads:
+            samples.thread_limit, samples.cpu_group = thread_limit() or 0, cpu_group_number()
+        while samples.done < samples.count:  # Python handles signals between the calls.
+            if code := _api().gradwire_compute_predict(self._handle, samples, out.ctypes.data, wants_scores, report):
+                _notes(code, report.value)
+        for note in self._notes + notes:
+            warn_caller(warning_in(note) or note)
+        return out
+
     def predict(self, x: NDArray[Any] | FrameParts, wants_scores: bool, check_values: bool) -> NDArray[np.float32]:
         """Returns the scores or the answers of each sample. An array must be contiguous."""
         api, samples, report = _api(), _Samples(), _Report()
@@ -144,15 +158,23 @@ class LoadedModel:
         given.checks_values = check_values
         try:
             code = api.gradwire_compute_samples_open(samples, self._handle, given, report)
-            notes = self._notes + _notes(code, report.value)
-            out = np.empty((samples.count, self.score_count if wants_scores else self.answer_count), np.float32)
-            if samples.is_worth_threads:
-                samples.thread_limit, samples.cpu_group = thread_limit() or 0, cpu_group_number()
-            while samples.done < samples.count:  # Python handles signals between the calls.
-                if code := api.gradwire_compute_predict(self._handle, samples, out.ctypes.data, wants_scores, report):
-                    _notes(code, report.value)
+            return self._compute(samples, wants_scores, _notes(code, report.value))
         finally:
             api.gradwire_compute_samples_close(samples)
-        for note in notes:
-            warn_caller(warning_in(note) or note)
-        return out
+
+    def predict_file(self, path: FilePath, wants_scores: bool, check_values: bool) -> NDArray[np.float32]:
+        """Likewise for a file or folder."""
+        file, samples, report = SampleFile(path, check_values), _Samples(), _Report()
+
+        def close(_load: object) -> None:
+            _api().gradwire_compute_samples_close(samples)
+            file.close()
+
+        load: DaemonCall[int] = DaemonCall()
+        try:
+            load.start(lambda: file.open(samples, self._handle, report))
+            code = load.result()
+            return self._compute(samples, wants_scores, _notes(code, file.bad_images + report.value))
+        finally:
+            file.abandon()
+            load.add_done_callback(close)  # After Ctrl-C, the load goes on for a while.

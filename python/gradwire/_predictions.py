@@ -1,26 +1,19 @@
 # SPDX-License-Identifier: MIT
-"""Predicts with the current weights of a `Model`.
-
-Arrays and data frames are computed in this process. A file or folder goes to `gradwire-coordinator predict`, because
-its reading may take long, may need decoders and converters, and would crash this process if the file were truncated.
-"""
+"""Predicts with the current weights of a `Model`, in this process."""
 
 import operator
 import os
-import tempfile
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from . import _data, _labels, _safetensors
-from ._coordinator import FilePath, Json, call, sets, write_config
+from ._coordinator import Json, sets
 from ._data import Data
 from ._frames import FrameParts, FrameSplitter
 from ._loaded_model import LoadedModel
-from ._scratch import scratch_prefix
 from .errors import InputError
 
 
@@ -42,8 +35,7 @@ def check_options(check_values: bool) -> list[str]:
 class Predictor:
     def __init__(self, trained: Trained) -> None:
         self._trained, self._pid = trained, os.getpid()
-        self._config = {"model": trained.model, "data": trained.data}
-        self._loaded = LoadedModel(self._config, trained.weights)
+        self._loaded = LoadedModel({"model": trained.model, "data": trained.data}, trained.weights)
         preprocessing = _safetensors.preprocessing(trained.weights)
         self._splitter = FrameSplitter(trained.columns) if preprocessing.get("columns") else None
         self._labels = self._all_labels(preprocessing.get("classes", [])) if self._loaded.has_classes else None
@@ -56,20 +48,9 @@ class Predictor:
     def serves(self, trained: Trained) -> bool:
         return self._pid == os.getpid() and all(map(operator.is_, self._trained, trained))
 
-    def _of_file(self, path: FilePath, wants_scores: bool, check_values: bool) -> NDArray[np.float32]:
-        with tempfile.TemporaryDirectory(prefix=scratch_prefix()) as name:
-            directory, result = Path(name), Path(name, "predictions.npy")
-            write_config(directory, self._config)
-            Path(name, "model.safetensors").write_bytes(self._trained.weights)
-            options = check_options(check_values)
-            call("predict", directory, os.path.abspath(path), "-o", result, *options, scratch=directory)
-            count = self._loaded.answer_count
-            columns = slice(count, None) if wants_scores else slice(count)
-            return np.array(np.load(result, mmap_mode="r")[:, columns])  # A network share cannot delete a mapped file.
-
     def _compute(self, x: Data, wants_scores: bool, check_values: bool) -> NDArray[np.float32]:
         if isinstance(x, str | os.PathLike):
-            return self._of_file(x, wants_scores, check_values)
+            return self._loaded.predict_file(x, wants_scores, check_values)
         samples: FrameParts | NDArray[Any] | None = self._splitter.split(x) if self._splitter else None
         if samples is None:
             samples = _data.as_array(x, "x")

@@ -15,6 +15,7 @@ from ctypes import byref, c_char_p, c_size_t, c_uint64, c_void_p
 from typing import Any, NoReturn, Self, TypeVar
 
 from ._addresses import Address, address_text
+from ._daemon_call import DaemonCall
 from ._keys import KeyFile, key_path
 from ._native import library
 from ._waiting import SLICE_S, handles_signals, slices
@@ -253,19 +254,14 @@ def _in_thread(call: Callable[[], _Result]) -> Iterator[Future[_Result]]:
     """Starts a call in a thread of its own, and interrupts it when the block ends."""
     own_interrupt = Interrupt()
     interrupt = _attached.interrupts[-1] if _attached.interrupts else own_interrupt
-    outcome: Future[_Result] = Future()
-    outcome.set_running_or_notify_cancel()
+    outcome: DaemonCall[_Result] = DaemonCall()
 
-    def run() -> None:
-        try:
-            with interrupt:
-                outcome.set_result(call())
-        except Exception as error:
-            outcome.set_exception(error)
+    def run() -> _Result:
+        with interrupt:
+            return call()
 
-    thread = threading.Thread(target=run, daemon=True)
     try:
-        thread.start()
+        outcome.start(run)
         yield outcome
     finally:
         own_interrupt.set()

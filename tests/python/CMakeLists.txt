@@ -118,6 +118,7 @@ foreach(name access elastic split_launch machine standin tensors records childre
 endforeach()
 torch_test(table_files_short FILE test_table_files.py ARGS -k every_format -k missing_library -k once LABELS pytorch)
 torch_test(table_files LABELS integration)
+torch_test(predicted_files LABELS pytorch)
 torch_test(records_command_short FILE test_records_command.py ARGS Quick LABELS pytorch imports_torch)
 torch_test(one_table_short FILE test_one_table.py ARGS Frames PickledIds Formats.test_ids_of_integers LABELS pytorch)
 torch_test(sweep_engines_short FILE test_sweep_engines.py ARGS Quick LABELS pytorch)

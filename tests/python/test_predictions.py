@@ -49,6 +49,11 @@ class PredictionsTest(unittest.TestCase):
         command = [program("coordinator"), "predict", *words]
         return subprocess.run(command, cwd=self.dir, capture_output=True, text=True, check=False)
 
+    def scores_of_the_command(self, run, samples):
+        done = self.predict(run, samples, "-o", "scores.npy")
+        self.assertEqual(done.returncode, 0, done.stderr)
+        return np.load(self.dir / "scores.npy")[:, 1:]
+
     def train(self, task):
         loss, outputs, y, _ = TASKS[task]
         model = gradwire.Model(4, [layers.dense(outputs)], loss)
@@ -93,11 +98,13 @@ class PredictionsTest(unittest.TestCase):
         images = np.random.default_rng(2).integers(0, 256, (70, 6, 6, 3))
         for dtype, data in ("u1", {}), ("u1", {"standardize": True}), ("f4", {"normalize": {"scale": 0.01, "mean": 1}}):
             model = gradwire.Model([3, 6, 6], [layers.dense(3)])
-            model.fit(images.astype(dtype), BEST[:70], epochs=1, data=data)
+            run = self.dir / f"{dtype}-{len(data)}"
+            model.fit(images.astype(dtype), BEST[:70], epochs=1, data=data, out=run)
             for other in {dtype} | ({"f8", ">f4", "i2"} if dtype == "f4" else set()):
                 x = images.astype(other)
                 np.save(self.dir / "images.npy", x)
-                expected = model.predict_proba(self.dir / "images.npy")
+                expected = self.scores_of_the_command(run, "images.npy")
+                np.testing.assert_array_equal(model.predict_proba(self.dir / "images.npy"), expected)
                 for given in x, np.asfortranarray(x), np.repeat(x, 2, 0)[::2], x.transpose(0, 3, 1, 2).copy():
                     given.flags.writeable = False
                     np.testing.assert_array_equal(model.predict_proba(given), expected)

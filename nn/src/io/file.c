@@ -16,6 +16,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <nn/internal/file_guard.h>
 #include <nn/shares.h>
 #include <stdarg.h>
 #include <stdbool.h>
@@ -185,17 +186,58 @@ static int unpack(struct file_bytes *out, const struct file_in *file, gzFile gz,
                      "corrupt gzip stream (%s)", *text ? text : "no data");
 }
 
+static _Thread_local const struct nn_file_guard *thread_guard;
+
+void nn_set_file_guard(const struct nn_file_guard *guard)
+{
+    thread_guard = guard;
+}
+
+static int map_file(struct file_bytes *out, const struct file_in *file, struct nn_error *error)
+{
+    void *bytes = mmap(NULL, (size_t)file->len, PROT_READ, MAP_PRIVATE, file->fd, 0);
+
+    if (bytes == MAP_FAILED)
+        return file_fail(error, NN_EIO, file->path, "cannot be mapped: %s", strerror(errno));
+    *out = (struct file_bytes){.at = bytes, .len = (size_t)file->len, .mapped = true};
+    return NN_OK;
+}
+
+static int take_guarded(struct file_bytes *out, struct file_in *file, struct nn_error *error)
+{
+    const size_t len = (size_t)file->len;
+    const void *mapped = NULL;
+
+    if (thread_guard->map(thread_guard->context, file->path, file->fd, len, &mapped))
+        return file_no_memory(error, file->path);
+    if (mapped) {
+        /* NOLINTNEXTLINE(performance-no-int-to-ptr): mapped bytes are never written. */
+        *out =
+            (struct file_bytes){(void *)(uintptr_t)mapped, len, .mapped = true, .borrowed = true};
+        return NN_OK;
+    }
+    *out = (struct file_bytes){.at = malloc(len), .len = len};
+    if (!out->at)
+        return file_no_memory(error, file->path);
+    file->at = 0;
+    const int err = file_read(file, out->at, len, "file", error);
+
+    if (err)
+        file_unload(out);
+    return err;
+}
+
 int file_load(struct file_bytes *out, struct file_in *file, struct nn_error *error)
 {
-    struct file_bytes bytes = {.len = (size_t)file->len, .mapped = true};
+    struct file_bytes bytes = {.at = NULL};
     gzFile gz;
-    int err;
 
     if (file->len == 0)
         return file_fail(error, NN_EFORMAT, file->path, "truncated: the file is empty");
-    bytes.at = mmap(NULL, bytes.len, PROT_READ, MAP_PRIVATE, file->fd, 0);
-    if (bytes.at == MAP_FAILED)
-        return file_fail(error, NN_EIO, file->path, "cannot be mapped: %s", strerror(errno));
+    int err = thread_guard ? take_guarded(&bytes, file, error) : map_file(&bytes, file, error);
+
+    if (err)
+        return err;
     if (bytes.len < 2 || bytes.at[0] != 0x1f || bytes.at[1] != 0x8b) {
         *out = bytes;
         return NN_OK;

@@ -23,6 +23,7 @@ child refuses values that are not finite, because only it knows their lines.
 
 The verbs for training only change a table's format, so that libnn still decides its header, types and missing values.
 They read the file from stdin, and write to the descriptor of --output. Both are anonymous memory files.
+`Model.predict` runs them within its own process, and gives the descriptor of --input instead of stdin.
 
     sheet OPTION...              Writes one sheet of a workbook as CSV. It also sends `place ROW COLUMN` for the first
                                  cell, and `advice TEXT` for later errors.

@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: MIT
-"""The verbs that convert the table on standard input into a different format."""
+"""The verbs that convert a table into a different format."""
 
 import argparse
 import contextlib
 import csv
 import gc
-import sys
+import io
 from collections.abc import Iterator
+from typing import BinaryIO
 
 from ..errors import InputError
 from . import _prediction_table
@@ -20,7 +21,26 @@ _COLUMNS_LISTED_MAX = 1000  # The caller reads 16 KiB of lines.
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="gradwire._records", allow_abbrev=False)
     parser.add_argument("--output", type=int, required=True)  # a file descriptor
+    parser.add_argument("--input", type=int, default=0)  # likewise
     return parser
+
+
+@contextlib.contextmanager
+def _files(args: argparse.Namespace) -> Iterator[tuple[BinaryIO, BinaryIO]]:
+    """The input and the output. Their descriptors belong to the caller."""
+    with open(args.input, "rb", closefd=False) as source, open(args.output, "wb", closefd=False) as target:
+        yield source, target
+
+
+@contextlib.contextmanager
+def _without_garbage_collection() -> Iterator[None]:
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
 
 
 @contextlib.contextmanager
@@ -49,13 +69,12 @@ def sheet(arguments: list[str], stream: Stream) -> None:
     request = SheetRequest(
         args.sheet, args.sheet_key, args.sheet_optional, args.layout, args.skip_lines, args.keep_gaps
     )
-    gc.disable()  # It would search all rows again and again, and find no garbage.
-    with _explaining(), open(args.output, "w", encoding="utf-8", newline="") as file:
-        table, advice, uncalculated = read_sheet(
-            sys.stdin.buffer, request, lambda kind, text: stream.line(f"{kind} {text}")
-        )
+    # The collector would search all rows again and again, and find no garbage.
+    with _without_garbage_collection(), _explaining(), _files(args) as (source, target):
+        table, advice, uncalculated = read_sheet(source, request, lambda kind, text: stream.line(f"{kind} {text}"))
         rows = map(_with_decimal_commas, table.rows()) if args.decimal_comma else table.rows()
-        csv.writer(file, quoting=csv.QUOTE_NONNUMERIC, lineterminator="\n").writerows(rows)
+        with io.TextIOWrapper(target, "utf-8", newline="") as file:
+            csv.writer(file, quoting=csv.QUOTE_NONNUMERIC, lineterminator="\n").writerows(rows)
     stream.line(f"place {table.top + 1} {table.left}")
     stream.line(f"advice {advice}")
     summary = [column - table.left for column in table.summary if column >= table.left]
@@ -66,8 +85,8 @@ def sheet(arguments: list[str], stream: Stream) -> None:
 def _convert_columns(format_name: str, arguments: list[str], stream: Stream) -> None:
     from . import _columnar  # It imports NumPy, which a workbook does not need.
 
-    with _explaining(), open(_parser().parse_args(arguments).output, "wb") as file:
-        _columnar.convert(format_name, sys.stdin.buffer, file, stream)
+    with _explaining(), _files(_parser().parse_args(arguments)) as (source, target):
+        _columnar.convert(format_name, source, target, stream)
 
 
 def parquet(arguments: list[str], stream: Stream) -> None:
@@ -82,5 +101,5 @@ def predictions(arguments: list[str], _stream: Stream) -> None:
     parser = _parser()
     parser.add_argument("format", choices=("parquet", "arrow"))
     args = parser.parse_args(arguments)
-    with _explaining("written"), open(args.output, "wb") as file:
-        _prediction_table.convert(args.format, sys.stdin.buffer.read(), file)
+    with _explaining("written"), _files(args) as (source, target):
+        _prediction_table.convert(args.format, source.read(), target)
