@@ -77,7 +77,10 @@ def _ended(which: str | None) -> Description:
     if (last := _control.last()) and _matches(last, which):
         return {**last, "has_coordinator": False, "is_running": False}
     if which:
-        raise InputError(f"{which} is not a run; expected an --out, or a run or process that `gradwire status` names")
+        raise InputError(
+            f"{which} is not a run, or is the result of a job that has finished; "
+            "expected an --out, or a run or process that `gradwire status` names"
+        )
     raise InputError(f"{_NONE_RUNNING}; for any other run, give its --out or -o")
 
 
