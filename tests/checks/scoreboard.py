@@ -17,12 +17,13 @@ sys.dont_write_bytecode = True
 ROOT = Path(__file__).resolve().parents[2]
 sys.path[1:1] = [str(ROOT / "tools/bench" / folder) for folder in ("board", "common")]
 import comparison  # noqa: E402
+import loss_chart  # noqa: E402
 import needs  # noqa: E402
 import pages  # noqa: E402
 import records  # noqa: E402
 import runner  # noqa: E402
 import scores  # noqa: E402
-from catalog import CASES, HEADLINES, Case, Suite  # noqa: E402
+from catalog import CASES, HEADLINES, SWEEPS, Case, Suite, Sweep  # noqa: E402
 
 # For the case NAME, this suite runs the Python file NAME of its tree, which sets `seconds`.
 SUITE = """import json, pathlib, sys
@@ -102,12 +103,21 @@ class Publishing(InTree):
         for name in ("README.md", "docs/benchmarks/README.md"):
             self.write(name, f"before\n{pages.BEGIN}stale\n{pages.END}after\n")
         files = pages.generate(board(loopback=result(1, 0.5, 3), embeddings={"error": ""}), self.tree)
-        _, picture, page, readme = files.values()
+        _, picture, _, page, readme = files.values()
         self.assertIn("| **0.50** (0.25 to 1.50) | P, tuned | 2.00, 1.00 |", page)
         self.assertIn("**Failed**", page)
         self.assertRegex(readme, r"(?s)^before\n.*not always win.*: failed\..*loopback: 0.50 times .* P\..*after\n$")
         self.assertNotIn("stale", readme)
         self.assertIn("0.50 times the speed of P", ElementTree.fromstring(picture).itertext())
+
+    def test_a_curve_has_medians_and_leaves_out_what_failed(self):
+        sweep = Sweep("at", CASES["loopback"], (0, 1, 5, 10))
+        results = {"at-0": result(3, 9, 4), "at-1": {"error": ""}, "at-5": result(None, 8, 6)}
+        results["at-10"] = result(None, None, 7)
+        expected = {"Gradwire": {0: 2, 5: 2, 10: 2}, "P, tuned": {0: 4, 5: 8}}
+        self.assertEqual(loss_chart.curves(sweep, results), expected)
+        picture = ElementTree.fromstring("".join(loss_chart.draw(board()["cases"])))
+        self.assertEqual(len(picture.findall(".//{*}polyline")), 2 * len(SWEEPS))
 
     def test_each_case_keeps_its_commit_and_cpu_through_partial_publications(self):
         for folder in ("tools/bench", "docs/benchmarks"):

@@ -21,6 +21,17 @@ class Case(NamedTuple):
     expected_s: int  # The case takes about this long on two idle cores.
 
 
+class Sweep(NamedTuple):
+    """One case that is measured at several rates of packet loss."""
+
+    prefix: str
+    case: Case
+    loss_percents: tuple[int, ...]
+
+    def names(self) -> dict[int, str]:
+        return {percent: f"{self.prefix}-{percent}" for percent in self.loss_percents}
+
+
 _TRANSPORT = Suite("transport/headline.py", "transport.md", programs=("cc",))
 _WITH_QUIC = _TRANSPORT._replace(libraries=("libngtcp2 >= 1.11", "libngtcp2_crypto_gnutls", "gnutls"))
 _ALL_REDUCE = Suite("train/all_reduce_headline.py", "transport.md", ("torch",), ("mpirun", "tc", "chrt", "hostname"))
@@ -46,9 +57,9 @@ _FINETUNE = Suite(
 )
 
 # Results are compared by these names, so a case whose conditions change gets a new name.
-CASES = {
-    "lossy-link-15s": Case(_TRANSPORT, "A transfer over gigabit with 20 % loss", 190),
-    "clean-link": Case(_TRANSPORT, "A transfer over clean gigabit", 30),
+TABLE = {
+    "transfer-loss-20": Case(_TRANSPORT, "A transfer over gigabit with 20 % loss", 190),
+    "transfer-loss-0": Case(_TRANSPORT, "A transfer over clean gigabit", 30),
     "loopback": Case(_TRANSPORT, "A transfer over loopback", 10),
     "encrypted-link": Case(_WITH_QUIC, "An encrypted transfer over gigabit with 1 % loss", 20),
     "varying-link": Case(_WITH_QUIC, "A transfer over a varying cellular link", 100),
@@ -56,7 +67,7 @@ CASES = {
     "request-tail": Case(_WITH_QUIC, "A 70 kB request and reply with 1 % loss, 95th percentile", 95),
     "all-reduce": Case(_ALL_REDUCE, "An all-reduce over gigabit, with lossless packing", 65),
     "all-reduce-unlimited": Case(_ALL_REDUCE, "An all-reduce limited only by the CPU", 25),
-    "lossy-all-reduce": Case(_LOSSY_ALL_REDUCE, "A 100 kB all-reduce at 40 ms with 5 % loss, median", 90),
+    "all-reduce-loss-5": Case(_LOSSY_ALL_REDUCE, "A 100 kB all-reduce at 40 ms with 5 % loss, median", 90),
     "two-hosts-gloo": Case(_ALL_REDUCE, "An all-reduce on two hosts of four ranks, against Gloo", 80),
     "two-hosts-mpi": Case(_ALL_REDUCE, "An all-reduce on two hosts of four ranks, against Open MPI", 70),
     "product": Case(_MATRICES, "A matrix product on one core", 30),
@@ -73,5 +84,11 @@ CASES = {
     "finetune": Case(_FINETUNE, "Fine-tuning with a long shared instruction on one core", 470),
     "finetune-two": Case(_FINETUNE, "Fine-tuning on worked answers on two machines", 340),
 }
+# Each of these is a panel of the chart of time against packet loss.
+SWEEPS = (
+    Sweep("transfer-loss", Case(_TRANSPORT, "A gigabyte over gigabit", 80), (0, 1, 5, 10, 20)),
+    Sweep("all-reduce-loss", Case(_LOSSY_ALL_REDUCE, "An all-reduce of 100 kB at 40 ms", 80), (0, 1, 5, 10)),
+)
+CASES = {name: sweep.case for sweep in SWEEPS for name in sweep.names().values()} | TABLE
 # The README repeats these cases. They must include losses.
-HEADLINES = ("lossy-link-15s", "lossy-all-reduce", "embeddings", "loopback", "all-reduce-unlimited")
+HEADLINES = ("transfer-loss-20", "all-reduce-loss-5", "embeddings", "loopback", "all-reduce-unlimited")

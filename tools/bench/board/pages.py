@@ -7,8 +7,9 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import chart
+import loss_chart
 import scores
-from catalog import CASES, HEADLINES
+from catalog import CASES, HEADLINES, TABLE
 from records import Record
 
 PUBLISHED = "docs/benchmarks/scoreboard.json"
@@ -59,7 +60,7 @@ def _table(board: Record) -> Iterator[str]:
     yield f"![{_CHART_TITLE}](scoreboard.svg)\n"
     yield "| Case | Ratio | Fastest peer | Seconds: Gradwire, peer | Quality: Gradwire, peer | Run |"
     yield "|---|---|---|---|---|---|"
-    for name, case in CASES.items():
+    for name, case in TABLE.items():
         run = run_numbers[_origin(board, name)] if name in _measured(board) else ""
         yield f"| [{case.title}]({case.suite.page}) | {' | '.join(_cells(board['cases'][name]))} | {run} |"
     yield ""
@@ -75,7 +76,8 @@ def _headlines(board: Record) -> Iterator[str]:
     wins = [name for name in HEADLINES if (scores.ratio(board["cases"][name]) or 0) >= 1]
     cpus = dict.fromkeys(scores.setup_of(board, name)["CPU"] for name in _measured(board))
     yield from map(claim, wins)
-    yield f"\nAll ran on one computer ({'; '.join(cpus)}). The links were emulated. Gradwire does not always win:\n"
+    yield "\n![Time against packet loss, for Gradwire, TCP and Gloo](docs/benchmarks/loss.svg)\n"
+    yield f"All ran on one computer ({'; '.join(cpus)}). The links were emulated. Gradwire does not always win:\n"
     yield from (claim(name) for name in HEADLINES if name not in wins)
 
 
@@ -95,6 +97,7 @@ def generate(board: Record, tree: Path) -> dict[Path, str]:
     return {
         tree / PUBLISHED: scores.as_text(board),
         page.with_name("scoreboard.svg"): "\n".join(chart.draw(board["cases"])) + "\n",
+        page.with_name("loss.svg"): "\n".join(loss_chart.draw(board["cases"])) + "\n",
         page: _with_block(page, _table(board)),
         readme: _with_block(readme, _headlines(board)),
     }

@@ -21,17 +21,17 @@ import training  # noqa: E402
 from all_reduce_sides import TCP, Side  # noqa: E402
 from records import Record  # noqa: E402
 
-_LINK = "rate=100mbit,delay=20ms,loss=5%"
+_LINK, _LOSS_PERCENT = "rate=100mbit,delay=20ms", 5
 _RANKS, _VECTOR_BYTES, _PAUSE_S = 4, 100_000, 0.01
 _ROUNDS, _WARMUP, _CALLS = 2, 10, 30
 _NODES, _HIDDEN_UNITS, _SAMPLES, _EPOCHS = 3, 32, 2048, 24
 _ACCURACY_TOLERANCE = 0.01  # The sides have different initial weights, and seeds differ by about this much.
 
 
-def all_reduce(is_trial: bool) -> Record:
+def all_reduce(loss_percent: int, is_trial: bool) -> Record:
     def seconds(side: Side, number: int) -> float:
         warmup, calls = (1, 2) if is_trial else (_WARMUP, _CALLS)
-        link = f"{_LINK},seed={number + 1}"
+        link = f"{_LINK},loss={loss_percent}%,seed={number + 1}"
         figures = all_reduce_runs.loss(side, link, _RANKS, _VECTOR_BYTES, calls, warmup=warmup, pause_s=_PAUSE_S)
         print(f"{side.library}, in ms: {figures}")
         return figures["median"] / 1000
@@ -58,7 +58,8 @@ def _gradwire(config: Record, net: network.Network, directory: Path) -> Record:
 
 
 def _on_link(side: Callable[[Record, network.Network, Path], Record], config: Record, machines: int) -> Record:
-    net = network.up(f"lossy-{os.getpid()}", machines, [f"{_LINK},seed=1"], "ours", stay=False, batching=False)
+    link = f"{_LINK},loss={_LOSS_PERCENT}%,seed=1"
+    net = network.up(f"lossy-{os.getpid()}", machines, [link], "ours", stay=False, batching=False)
     try:
         with tempfile.TemporaryDirectory() as directory:
             return side(config, net, Path(directory))
@@ -79,4 +80,5 @@ def train(is_trial: bool) -> Record:
 
 
 if __name__ == "__main__":
-    comparison.main({"lossy-all-reduce": all_reduce, "lossy-training": train})
+    sweep = {f"all-reduce-loss-{percent}": partial(all_reduce, percent) for percent in (0, 1, 5, 10)}
+    comparison.main(sweep | {"lossy-training": train})

@@ -68,15 +68,11 @@ def transfers(ours: tuple[str, Place], peers: Peers, size: int, is_trial: bool) 
     return _compare(ours, peers, run, _gigabyte_s, is_trial)
 
 
-def on_gigabit(is_trial: bool) -> Record:
-    _, link, _ = loss_path("", 1000, 1, 0)
-    return transfers(("rdt", link), _tcp(link) | _tuned_tcp(link), 200 * MB, is_trial)
-
-
-def on_lossy_gigabit(is_trial: bool) -> Record:
-    _, link, _ = loss_path("", 1000, 1, 20)
-    run = partial(measure.bulk, size=MB if is_trial else 10 * GB, secs=_TRIAL_S if is_trial else _LOSSY_S)
-    return _compare(("rdt", link), _tcp(link) | _tuned_tcp(link), run, _gigabyte_s, is_trial)
+def on_gigabit(percent: int, is_trial: bool) -> Record:
+    _, link, _ = loss_path("", 1000, 1, percent)
+    secs = _TRIAL_S if is_trial else min(max(_LIMIT_S, percent), _LOSSY_S)
+    run = partial(measure.bulk, size=MB if is_trial else 10 * GB, secs=secs)
+    return _compare(("rdt-encrypted", link), _tcp(link) | _tuned_tcp(link), run, _gigabyte_s, is_trial)
 
 
 def against_quic(is_trial: bool) -> Record:
@@ -99,12 +95,11 @@ def requests(link: type[places.Link], percentile: str, secs: float, is_trial: bo
 if __name__ == "__main__":
     comparison.main(
         {
-            "clean-link": on_gigabit,
-            "lossy-link-15s": on_lossy_gigabit,
             "loopback": partial(transfers, ("rdt", places.NarrowLoopback), _tcp(places.NarrowLoopback), 2 * GB),
             "encrypted-link": against_quic,
             "varying-link": on_varying_link,
             "request": partial(requests, CLEAN_REQUEST_PATH, "p50", 1.5),
             "request-tail": partial(requests, LOSSY_REQUEST_PATH, "p95", 4),
+            **{f"transfer-loss-{percent}": partial(on_gigabit, percent) for percent in (0, 1, 5, 10, 20)},
         }
     )
