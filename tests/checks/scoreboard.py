@@ -67,7 +67,7 @@ class Ratios(InTree):
     def test_lost_speed_and_quality_are_named(self):
         fast_but_bad = result(40) | comparison.quality("loss", 2, 1, is_met=False)
         later = board(elastic=result(3.5), product=result(3.7), finetune=fast_but_bad, averaging={"error": ""})
-        del later["cases"]["loopback"]
+        del later["cases"]["loopback-key"]
         named = {line.split()[0] for line in scores.regressions(board(), later)}
         self.assertEqual(named, {"elastic", "finetune", "averaging"})
         self.assertEqual(list(scores.regressions(later, board())), [])
@@ -102,7 +102,8 @@ class Publishing(InTree):
     def test_losses_and_failures_are_shown(self):
         for name in ("README.md", "docs/benchmarks/README.md"):
             self.write(name, f"before\n{pages.BEGIN}stale\n{pages.END}after\n")
-        files = pages.generate(board(loopback=result(1, 0.5, 3), embeddings={"error": ""}), self.tree)
+        results = {"loopback-key": result(1, 0.5, 3), "embeddings": {"error": ""}}
+        files = pages.generate(board(**results), self.tree)
         _, picture, _, page, readme = files.values()
         self.assertIn("| **0.50** (0.25 to 1.50) | P, tuned | 2.00, 1.00 |", page)
         self.assertIn("**Failed**", page)
@@ -111,7 +112,7 @@ class Publishing(InTree):
         self.assertIn("0.50 times the speed of P", ElementTree.fromstring(picture).itertext())
 
     def test_a_curve_has_medians_and_leaves_out_what_failed(self):
-        sweep = Sweep("at", CASES["loopback"], (0, 1, 5, 10))
+        sweep = Sweep("at", CASES["loopback-key"], (0, 1, 5, 10))
         results = {"at-0": result(3, 9, 4), "at-1": {"error": ""}, "at-5": result(None, 8, 6)}
         results["at-10"] = result(None, None, 7)
         expected = {"Gradwire": {0: 2, 5: 2, 10: 2}, "P, tuned": {0: 4, 5: 8}}
@@ -128,7 +129,7 @@ class Publishing(InTree):
         del first["cases"]["request"], first["cases"]["request-tail"]
         scores.save(first, published)
         command = [sys.executable, self.tree / "tools/bench/scoreboard", "publish", self.file]
-        for name, commit in (("loopback", "def"), ("request", "123")):
+        for name, commit in (("loopback-key", "def"), ("request", "123")):
             scores.save(first | {"setup": {"CPU": "other", "Commit": commit}, "cases": {name: result(6)}}, self.file)
             self.assertEqual(subprocess.run(command, capture_output=True, check=False).returncode, 1)
             subprocess.run([*command, "--keep-others"], capture_output=True, check=True)

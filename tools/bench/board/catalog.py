@@ -60,7 +60,7 @@ _FINETUNE = Suite(
 TABLE = {
     "transfer-loss-20": Case(_TRANSPORT, "A transfer over gigabit with 20 % loss", 190),
     "transfer-loss-0": Case(_TRANSPORT, "A transfer over clean gigabit", 30),
-    "loopback": Case(_TRANSPORT, "A transfer over loopback", 10),
+    "loopback-key": Case(_TRANSPORT, "A transfer over loopback", 10),
     "encrypted-link": Case(_WITH_QUIC, "An encrypted transfer over gigabit with 1 % loss", 20),
     "varying-link": Case(_WITH_QUIC, "A transfer over a varying cellular link", 100),
     "request": Case(_WITH_QUIC, "A 70 kB request and reply at 80 ms, median", 55),
@@ -77,10 +77,12 @@ TABLE = {
     "embeddings-1000": Case(_SEARCHES, "The 1,000 nearest embeddings for queries", 30),
     "mlp-step": Case(_MLP, "A training step of an MLP on one core", 60),
     "resnet50-image": Case(_RESNET, "One image through ResNet-50 on one core", 25),
-    "averaging": Case(_AVERAGING, "Weight averaging on eight nodes at 100 Mbit/s", 170),
-    "lossy-training": Case(_LOSSY_TRAINING, "Training a small MLP at 40 ms with 5 % loss", 130),
-    "elastic": Case(_ELASTIC, "A small GPT with Elastic's mode auto on four machines on Wi-Fi", 290),
-    "elastic-gain": Case(_ELASTIC, "A small GPT with Elastic's mode auto on eight machines on Wi-Fi", 120),
+    "averaging": Case(_AVERAGING, "Training on eight nodes at 100 Mbit/s, with train.strategy=auto", 170),
+    "lossy-training": Case(
+        _LOSSY_TRAINING, "Training a small MLP at 40 ms and 5 % loss, with cluster.use_all_nodes", 130
+    ),
+    "elastic": Case(_ELASTIC, "A small GPT on four Wi-Fi machines, with mode auto and no checkpoints", 290),
+    "elastic-gain": Case(_ELASTIC, "A small GPT on eight Wi-Fi machines, with mode auto and no checkpoints", 120),
     "finetune": Case(_FINETUNE, "Fine-tuning with a long shared instruction on one core", 470),
     "finetune-two": Case(_FINETUNE, "Fine-tuning on worked answers on two machines", 340),
 }
@@ -91,4 +93,4 @@ SWEEPS = (
 )
 CASES = {name: sweep.case for sweep in SWEEPS for name in sweep.names().values()} | TABLE
 # The README repeats these cases. They must include losses.
-HEADLINES = ("transfer-loss-20", "all-reduce-loss-5", "embeddings", "loopback", "all-reduce-unlimited")
+HEADLINES = ("transfer-loss-20", "all-reduce-loss-5", "embeddings", "loopback-key", "all-reduce-unlimited")

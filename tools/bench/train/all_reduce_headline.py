@@ -13,6 +13,7 @@ import comparison  # noqa: E402
 from all_reduce_sides import SUITES, Side  # noqa: E402
 from records import Record  # noqa: E402
 
+_WITH_DEFAULTS = SUITES["wired"]["gradwire-packed"]
 _PEERS = {"Gloo": "gloo", "Gloo, SCHED_BATCH": "gloo-batch", "Open MPI": "mpi", "Open MPI, ring": "mpi-ring"}
 _GLOO_ON_HOSTS = {"Gloo": "gloo", "Gloo, SCHED_BATCH": "gloo-batch"}
 _MPI_ON_HOSTS = {"Open MPI": "mpi", "Open MPI, ring": "mpi-ring"}
@@ -23,9 +24,8 @@ def compare(figures: Callable[[Side], list[Record]], is_trial: bool) -> Record:
     def seconds(side: Side, _round: int) -> float:
         return figures(side)[0]["ms"] / 1000
 
-    with_defaults = SUITES["wired"]["gradwire-packed"]
     peers = {name: partial(seconds, SUITES["sweep"][key]) for name, key in _PEERS.items()}
-    return comparison.compare(partial(seconds, with_defaults), peers, 1 if is_trial else 3)
+    return comparison.compare(partial(seconds, _WITH_DEFAULTS), peers, 1 if is_trial else 3)
 
 
 def on_gigabit(is_trial: bool) -> Record:
@@ -37,14 +37,14 @@ def unlimited(is_trial: bool) -> Record:
 
 
 def on_two_hosts(peers: dict[str, str], is_trial: bool) -> Record:
-    def seconds(key: str, _round: int) -> float:
+    def seconds(side: Side, _round: int) -> float:
         length = 4096 if is_trial else all_reduce_runs.SHAPED_BYTES
-        figures = all_reduce_runs.shaped(SUITES["hosts"][key], _RANKS_PER_HOST, [_HOST_MBIT], length)[0]
-        print(f"{key}: a host sends {figures['vectors']:.2f} vectors")
+        figures = all_reduce_runs.shaped(side, _RANKS_PER_HOST, [_HOST_MBIT], length)[0]
+        print(f"{side.library}: a host sends {figures['vectors']:.2f} vectors")
         return figures["ms"] / 1000
 
-    sides = {name: partial(seconds, key) for name, key in peers.items()}
-    return comparison.compare(partial(seconds, "gradwire"), sides, 1 if is_trial else 3)
+    sides = {name: partial(seconds, SUITES["hosts"][key]) for name, key in peers.items()}
+    return comparison.compare(partial(seconds, _WITH_DEFAULTS), sides, 1 if is_trial else 3)
 
 
 if __name__ == "__main__":

@@ -100,14 +100,16 @@ class Rank:
                                                 mpi.ompi_mpi_comm_world)
 
     def loss(self, library: Library) -> list[float]:
-        values = np.zeros(self.job["bytes"] // 4, np.float32)
+        """The values are random, because packing would shrink a vector of equal ones to almost nothing."""
+        inputs = np.random.default_rng(0).standard_normal((self.ranks, self.job["bytes"] // 4), np.float32)
+        values, total = np.empty_like(inputs[0]), inputs.sum(axis=0)
         all_reduce, times = library(values), []
         for call in range(self.job["warmup"] + self.job["calls"]):
-            values.fill(call)
+            np.multiply(inputs[self.rank], call + 1, out=values)
             if self.job["pause_s"]:
                 time.sleep(self.job["pause_s"])
             times.append(milliseconds(all_reduce))
-            if (values[::256] != call * self.ranks).any():
+            if not np.allclose(values[::256] / (call + 1), total[::256], atol=1e-4):
                 sys.exit(f"rank {self.rank}: wrong sum in call {call}")
         return times[self.job["warmup"]:]
 

@@ -18,7 +18,7 @@ import launch  # noqa: E402
 import lossy_ddp  # noqa: E402
 import network  # noqa: E402
 import training  # noqa: E402
-from all_reduce_sides import TCP, Side  # noqa: E402
+from all_reduce_sides import PACKED, TCP, Side  # noqa: E402
 from records import Record  # noqa: E402
 
 _LINK, _LOSS_PERCENT = "rate=100mbit,delay=20ms", 5
@@ -37,7 +37,8 @@ def all_reduce(loss_percent: int, is_trial: bool) -> Record:
         return figures["median"] / 1000
 
     peers = {"Gloo, tuned BBR": partial(seconds, Side("gloo", TCP["tuned"], is_batch=True))}
-    return comparison.compare(partial(seconds, Side("libgradwire")), peers, 1 if is_trial else _ROUNDS)
+    with_defaults = Side("libgradwire", variables=PACKED)
+    return comparison.compare(partial(seconds, with_defaults), peers, 1 if is_trial else _ROUNDS)
 
 
 def _gradwire(config: Record, net: network.Network, directory: Path) -> Record:

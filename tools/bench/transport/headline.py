@@ -75,6 +75,10 @@ def on_gigabit(percent: int, is_trial: bool) -> Record:
     return _compare(("rdt-encrypted", link), _tcp(link) | _tuned_tcp(link), run, _gigabyte_s, is_trial)
 
 
+def on_loopback(is_trial: bool) -> Record:
+    return transfers(("rdt-encrypted", places.NarrowLoopback), _tcp(places.NarrowLoopback), 2 * GB, is_trial)
+
+
 def against_quic(is_trial: bool) -> Record:
     _, link, _ = loss_path("", 1000, 1, 1)
     return transfers(("rdt-blocking-key", link), _quic(link), 200 * MB, is_trial)
@@ -95,7 +99,7 @@ def requests(link: type[places.Link], percentile: str, secs: float, is_trial: bo
 if __name__ == "__main__":
     comparison.main(
         {
-            "loopback": partial(transfers, ("rdt", places.NarrowLoopback), _tcp(places.NarrowLoopback), 2 * GB),
+            "loopback-key": on_loopback,
             "encrypted-link": against_quic,
             "varying-link": on_varying_link,
             "request": partial(requests, CLEAN_REQUEST_PATH, "p50", 1.5),
