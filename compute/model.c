@@ -6,6 +6,7 @@
 #include <coordinator/job/lifecycle.h>
 
 #include <fenv.h>
+#include <string.h>
 
 static_assert(COMPUTE_REPORT_MAX > NN_NOTES_MAX * sizeof(struct nn_error){0}.text, "all notes fit");
 
@@ -53,9 +54,14 @@ int compute_as_command(const struct compute_model *model,
 
 int compute_report_notes(const struct nn_notes *notes, char report[COMPUTE_REPORT_MAX])
 {
-    report[0] = '\0';
-    for (size_t i = 0; i < notes->count; i++)
-        text_append(report, COMPUTE_REPORT_MAX, "%s\n", notes->lines[i].text);
+    size_t len = 0;
+
+    for (size_t i = 0; i < notes->count; i++) {
+        text_format(report + len, COMPUTE_REPORT_MAX - len, "%s", notes->lines[i].text);
+        len += strlen(report + len);
+        report[len++] = '\n';
+    }
+    report[len] = '\0';
     return EXIT_DONE;
 }
 

@@ -10,6 +10,7 @@ from typing import Any
 from ._messages import reword
 from ._native import program
 from ._owned import owned_options
+from ._paths import absolute
 from ._scratch import SCRATCH as SCRATCH
 from ._warnings import warn_caller, warning_in
 from .errors import Error, InputError, NumericError, PeerError
@@ -21,7 +22,7 @@ _ERRORS: dict[int, type[Error]] = {2: InputError, 3: PeerError, 5: NumericError,
 
 def _plain(value: Any) -> Any:
     if isinstance(value, os.PathLike):
-        return os.path.abspath(value)
+        return absolute(value)
     if hasattr(value, "tolist"):
         return value.tolist()
     raise InputError(f"{value!r} cannot be part of a configuration; expected numbers, strings, lists or dicts")

@@ -9,6 +9,7 @@ from numpy.typing import ArrayLike, NDArray
 
 from ._coordinator import FilePath, Json
 from ._messages import reword
+from ._paths import absolute
 from .errors import InputError
 
 Data: TypeAlias = ArrayLike | FilePath
@@ -28,7 +29,7 @@ def as_array(data: Data, name: str) -> NDArray[Any]:
 def as_file(data: Data, path: Path) -> str:
     """Saves an array as `path`. A file stays where it is."""
     if isinstance(data, str | os.PathLike):
-        return os.path.abspath(data)
+        return absolute(data)
     np.save(path, as_array(data, reword(str(path), [path.parent])))
     return str(path)
 

@@ -31,9 +31,13 @@ _PHRASES = (
     (r"give --out a new directory", "pass a new directory as out"),
     (  # Only `fit` takes `data`.
         r"--set data\.csv\.encoding=([\w-]+)",
-        r'pandas.read_csv(path, encoding="\1") or fit(..., data={"csv": {"encoding": "\1"}})',
+        r'fit(..., data={"csv": {"encoding": "\1"}}), or read it yourself with encoding="\1" and pass the data frame',
     ),
     (r"--set data\.csv\.(\w+)=(\w+)", r'data={"csv": {"\1": "\2"}}'),
+    (
+        r"to skip (the .* images that cannot be read), use --set data\.image\.skip_bad=true",
+        r'remove \1, or skip them with fit(..., data={"image": {"skip_bad": True}})',
+    ),
     (r"^--set (.*?: (?=cluster\.\w))?", ""),
 )
 

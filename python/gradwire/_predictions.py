@@ -51,6 +51,8 @@ class Predictor:
     def _compute(self, x: Data, wants_scores: bool, check_values: bool) -> NDArray[np.float32]:
         if isinstance(x, str | os.PathLike):
             return self._loaded.predict_file(x, wants_scores, check_values)
+        if isinstance(x, list | tuple) and x and isinstance(x[0], str | os.PathLike):
+            raise InputError("x is a list of paths or texts; expected one file or folder, an array or a data frame")
         samples: FrameParts | NDArray[Any] | None = self._splitter.split(x) if self._splitter else None
         if samples is None:
             samples = _data.as_array(x, "x")

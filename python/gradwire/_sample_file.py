@@ -11,7 +11,7 @@ from typing import Any
 
 from ._coordinator import FilePath
 from ._native import library
-from .errors import InputError
+from ._paths import absolute
 
 _Convert = CFUNCTYPE(None, POINTER(c_char_p), c_void_p, c_size_t)
 _OnBadImage = CFUNCTYPE(None, c_char_p, c_void_p)
@@ -53,9 +53,7 @@ def _convert(words: Any, answer: int, cap: int) -> None:
 
 class SampleFile:
     def __init__(self, path: FilePath, check_values: bool) -> None:
-        name = os.fsencode(os.path.abspath(path))
-        if b"\0" in name:
-            raise InputError(f"the path {path!r} has a null character")
+        name = os.fsencode(absolute(path))
         warnings: list[bytes] = []
         on_bad_image = _OnBadImage(lambda problem, _: warnings.append(b"warning: %s\n" % problem))
         self._api, self._warnings = _api(), warnings

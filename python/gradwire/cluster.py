@@ -25,6 +25,7 @@ from ._matrices._future import CallFuture
 from ._matrices._in_process import InProcess, shows_progress
 from ._matrices._nearest import Neighbours
 from ._matrices._service import OwnService
+from ._paths import absolute
 from ._warnings import warn_caller
 from .errors import Error, InputError, PeerError
 
@@ -179,8 +180,8 @@ class Cluster:
     def __init__(self, path: str | os.PathLike[str] = "gradwire.sock", *, distribute: bool | None = None) -> None:
         self._set_up(_connect(path), distribute)
         # A socket's path is short, so a relative one may work where the absolute one would not.
-        absolute = os.path.abspath(path)
-        self._path = absolute if len(os.fsencode(absolute)) <= _PATH_BYTES_MAX else path
+        whole = absolute(path)
+        self._path = whole if len(os.fsencode(whole)) <= _PATH_BYTES_MAX else path
 
     @classmethod
     def start(cls, pool: str | None = None, *, nodes: int | None = None, listen: Address | None = None,

@@ -81,11 +81,36 @@ class PredictedFilesTest(unittest.TestCase):
             for path in folder, folder / "left-out.bmp":
                 self.check_against_the_command(self.image_model, "images", path)
 
+    def test_a_path_names_the_same_file_as_in_a_shell(self):
+        folder = self.photos("linked/inner")
+        shutil.copy(folder / "0.png", folder.parent / "upload")
+        shutil.copy(folder / "9.png", self.dir / "upload")
+        (self.dir / "link").symlink_to(folder)
+        self.check_against_the_command(self.image_model, "images", self.dir / "link/../upload")
+        expected = self.image_model.predict_proba(folder / "0.png")
+        np.testing.assert_array_equal(self.image_model.predict_proba(self.dir / "link/../upload"), expected)
+        (folder / "phone.HEIC").write_bytes(b"\0\0\0\x18ftypheic" + bytes(100))
+        for x, text in ("", "not a path"), ([folder / "0.png"], "list of paths"), (folder / "phone.HEIC", "is a HEIC"):
+            self.assertRaisesRegex(gradwire.InputError, text, self.image_model.predict, x)
+
+    def test_each_note_is_a_warning_of_its_own(self):
+        gaps = TABLE.copy()
+        gaps.iloc[0, 0], gaps.iloc[1, 1] = np.nan, 1e9
+        gaps.assign(extra=1).to_csv(self.dir / "gaps.csv", index=False)
+        command = [program("coordinator"), "predict", self.dir / "table", self.dir / "gaps.csv"]
+        lines = subprocess.run(command, capture_output=True, text=True, check=True).stderr.splitlines()
+        self.assertGreater(len(lines), 1)
+        with warnings.catch_warnings(record=True, action="always") as caught:
+            self.model.predict(self.dir / "gaps.csv")
+        self.assertEqual([str(each.message) for each in caught], [line.removeprefix("warning: ") for line in lines])
+
     def test_errors_name_the_files_and_leave_nothing_open(self):
         folder = self.photos("damaged")
         for name in "0.png", "6.png":
             os.truncate(folder / name, 40)
-        self.assertRaisesRegex(gradwire.InputError, "(?s)0.png.*6.png", self.image_model.predict, folder)
+        self.assertRaisesRegex(
+            gradwire.InputError, "(?s)0.png.*6.png.*remove the 2 of 5", self.image_model.predict, folder
+        )
         TABLE.to_parquet(self.dir / "cut.parquet")
         whole = (self.dir / "cut.parquet").read_bytes()
         (self.dir / "cut.parquet").write_bytes(whole[:4] + whole[-200:])

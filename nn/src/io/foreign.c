@@ -107,6 +107,8 @@ const char *nn_foreign_binary(const void *bytes, size_t len, const char *path)
         return pytorch;
     if (nn_foreign_table(bytes, len, &table))
         return tables[table];
+    if (has_at(bytes, len, 4, "ftyphei") || has_at(bytes, len, 4, "ftypavif"))
+        return "is a HEIC or AVIF image; convert it to JPEG or PNG";
     for (size_t i = 0; i < sizeof formats / sizeof *formats; i++) {
         if (has_at(bytes, len, 0, formats[i].magic))
             return formats[i].advice;

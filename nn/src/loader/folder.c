@@ -10,7 +10,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-enum { DEPTH_MAX = 8 };
+enum { DEPTH_MAX = 8, IMAGE_MAGIC_MAX = 32 };
 
 struct walk {
     struct image_list *list;
@@ -32,7 +32,10 @@ static bool is_directory(const char *path)
 
 bool nn_folder_accepts(const char *path)
 {
-    return is_directory(path) || nn_image_has_suffix(path);
+    uint8_t start[IMAGE_MAGIC_MAX];
+
+    return is_directory(path) || nn_image_has_suffix(path) ||
+           nn_data_is_image(start, file_peek_up_to(path, start, sizeof start));
 }
 
 static int is_visible(const struct dirent *entry)
@@ -60,11 +63,13 @@ static bool is_wanted(const struct walk *walk, const char *name)
     return !walk->suffixes;
 }
 
-static int add_file(struct walk *walk)
+/* A file that the user has named needs no suffix, as an upload often has none. */
+static int add_file(struct walk *walk, bool is_named)
 {
     const char *name = walk->path + strlen(walk->list->root), *slash = strchr(name, '/');
     const bool is_placed = slash || !walk->is_labelled;
-    const bool is_image = is_placed && nn_image_has_suffix(name);
+    const bool is_image =
+        is_placed && (is_named ? nn_folder_accepts(walk->path) : nn_image_has_suffix(name));
     char label[CELL_TEXT_MAX];
 
     if (!is_image || !is_wanted(walk, name)) {
@@ -89,7 +94,7 @@ static int visit(struct walk *walk, unsigned depth)
     int err = NN_OK;
 
     if (!is_directory(path))
-        return add_file(walk);
+        return add_file(walk, depth == 0);
     if (depth > DEPTH_MAX)
         return file_fail(error, NN_EFORMAT, path,
                          "folders are nested more than %d deep, or a link forms a loop", DEPTH_MAX);

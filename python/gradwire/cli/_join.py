@@ -18,6 +18,7 @@ from .._hosting.net._dialling import redirected
 from .._hosting.net._link import limit_rate, prefer_tcp
 from .._hosting.net._ticket import NO_HOST, Ticket
 from .._native import program
+from .._paths import absolute
 from .._terminal import log, parse_size, write
 from .._visible_arguments import process_showing_ticket
 from ..errors import InputError
@@ -91,7 +92,7 @@ def _node_options(args: argparse.Namespace) -> list[str]:
     if args.data is not None:
         if not os.path.isdir(args.data):
             raise InputError(f"--data is {args.data}; expected a directory")
-        options += ["--data", os.path.abspath(args.data)]
+        options += ["--data", absolute(args.data)]
     if args.memory:
         options += ["--memory", str(max(within_setting(_NODE_MEMORY_MAX) >> 20, 1))]
     if options:
