@@ -10,8 +10,8 @@ from catalog import TABLE
 from records import Record
 from shapes import BLUE, GRID, INK, ORANGE, box, opening, text
 
-_WIDTH, _MARGIN, _TOP, _ROW_HEIGHT, _BAR_HEIGHT = 1000, 16, 62, 24, 14
-_PLOT_LEFT, _PLOT_WIDTH = 455, 260
+_WIDTH, _MARGIN, _TOP, _ROW_HEIGHT, _BAR_HEIGHT = 1020, 16, 62, 24, 14
+_PLOT_LEFT, _PLOT_WIDTH = 475, 260
 
 
 def draw(results: dict[str, Record]) -> Iterator[str]:
