@@ -137,6 +137,16 @@ class PredictedFilesTest(unittest.TestCase):
             with mock.patch.object(api, "gradwire_compute_predict", rewrite_and_compute):
                 self.assertRaisesRegex(gradwire.Error, "was modified", self.model.predict, path)
 
+    def test_damaged_offsets_in_an_arrow_file_are_an_error(self):
+        path = self.dir / "offsets.feather"
+        TABLE[:3].assign(name=["one", "two", "three"]).astype({"name": "string[pyarrow]"}).to_feather(
+            path, compression="uncompressed"
+        )
+        whole, offsets = path.read_bytes(), np.array([0, 3, 6, 11], "<i8")
+        self.assertIn(offsets.tobytes(), whole)
+        path.write_bytes(whole.replace(offsets.tobytes(), (offsets + [0, 1 << 30, 0, 0]).tobytes()))
+        self.assertRaisesRegex(gradwire.InputError, "offsets.feather: cannot be read", self.model.predict, path)
+
     def test_ctrl_c_does_not_wait_for_the_load(self):
         folder = self.photos("interrupted")
         for name in "0.png", "6.png":

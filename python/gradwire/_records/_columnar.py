@@ -65,8 +65,11 @@ class _Converter:
         if self._format_name == "parquet":
             return self._load("pyarrow.parquet").ParquetFile(source).read()
         if content[:4] in (b"ARRO", b"FEA1"):
-            return self._load("pyarrow.feather").read_table(source)
-        return self._arrow.ipc.open_stream(source).read_all()
+            table = self._load("pyarrow.feather").read_table(source)
+        else:
+            table = self._arrow.ipc.open_stream(source).read_all()
+        table.validate(full=True)  # PyArrow trusts the file's offsets, so a damaged one would crash the process.
+        return table
 
     def _numbers(self, column: Any) -> NDArray[Any] | None:
         """None unless floats can hold the column exactly."""
