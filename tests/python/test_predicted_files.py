@@ -50,6 +50,7 @@ class PredictedFilesTest(unittest.TestCase):
         subprocess.run(command, capture_output=True, check=True)
         with (
             mock.patch.object(subprocess, "Popen", side_effect=AssertionError),
+            mock.patch.object(gc, "disable", side_effect=AssertionError),  # It would affect the caller's threads.
             mock.patch.dict(os.environ, GRADWIRE_RECORDS_PYTHON="/missing"),
         ):
             np.testing.assert_array_equal(model.predict_proba(path), np.load(self.dir / "scores.npy")[:, 1:])
@@ -69,7 +70,6 @@ class PredictedFilesTest(unittest.TestCase):
             with self.subTest(name):
                 write(self.dir / name)
                 self.check_against_the_command(self.model, "table", self.dir / name)
-        self.assertTrue(gc.isenabled())
 
     def test_images_start_no_process(self):
         folder = self.photos("photos")

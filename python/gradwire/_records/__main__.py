@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """The program that the coordinator starts."""
 
+import gc
 import os
 import signal
 import sys
@@ -10,6 +11,8 @@ from ._verbs import run
 
 def main() -> None:
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Without the coordinator there is nothing left to do.
+    if sys.argv[1] == "sheet":
+        gc.disable()  # It would search all rows again and again, and find no garbage.
     with open(os.dup(sys.stdout.fileno()), "wb") as pipe:
         os.dup2(sys.stderr.fileno(), sys.stdout.fileno())  # What a library prints must not enter the stream.
         run(sys.argv[1:], pipe)

@@ -4,7 +4,6 @@
 import argparse
 import contextlib
 import csv
-import gc
 import io
 from collections.abc import Iterator
 from typing import BinaryIO
@@ -33,17 +32,6 @@ def _files(args: argparse.Namespace) -> Iterator[tuple[BinaryIO, BinaryIO]]:
 
 
 @contextlib.contextmanager
-def _without_garbage_collection() -> Iterator[None]:
-    was_enabled = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        if was_enabled:
-            gc.enable()
-
-
-@contextlib.contextmanager
 def _explaining(verb: str = "read") -> Iterator[None]:
     try:
         yield
@@ -69,8 +57,7 @@ def sheet(arguments: list[str], stream: Stream) -> None:
     request = SheetRequest(
         args.sheet, args.sheet_key, args.sheet_optional, args.layout, args.skip_lines, args.keep_gaps
     )
-    # The collector would search all rows again and again, and find no garbage.
-    with _without_garbage_collection(), _explaining(), _files(args) as (source, target):
+    with _explaining(), _files(args) as (source, target):
         table, advice, uncalculated = read_sheet(source, request, lambda kind, text: stream.line(f"{kind} {text}"))
         rows = map(_with_decimal_commas, table.rows()) if args.decimal_comma else table.rows()
         with io.TextIOWrapper(target, "utf-8", newline="") as file:
