@@ -44,6 +44,8 @@ static void on_bus_error(int number, siginfo_t *info, void *context)
         return;
     if (earlier_action.sa_flags & SA_SIGINFO) {
         earlier_action.sa_sigaction(number, info, context);
+    } else if (earlier_action.sa_handler != SIG_DFL && earlier_action.sa_handler != SIG_IGN) {
+        earlier_action.sa_handler(number);
     } else {
         signal(number, SIG_DFL);
         raise(number);

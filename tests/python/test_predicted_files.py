@@ -147,6 +147,17 @@ class PredictedFilesTest(unittest.TestCase):
         path.write_bytes(whole.replace(offsets.tobytes(), (offsets + [0, 1 << 30, 0, 0]).tobytes()))
         self.assertRaisesRegex(gradwire.InputError, "offsets.feather: cannot be read", self.model.predict, path)
 
+    def test_the_callers_handler_still_gets_other_bus_errors(self):
+        np.save(self.dir / "mapped.npy", X)
+        self.model.save(self.dir / "model.safetensors")
+        script = """if True:
+            import signal, gradwire
+            signal.signal(signal.SIGBUS, lambda *_: print("handled"))
+            gradwire.Model.load("model.safetensors").predict("mapped.npy")
+            signal.raise_signal(signal.SIGBUS)
+        """
+        self.assertEqual(subprocess.check_output([sys.executable, "-c", script], cwd=self.dir), b"handled\n")
+
     def test_ctrl_c_does_not_wait_for_the_load(self):
         folder = self.photos("interrupted")
         for name in "0.png", "6.png":
