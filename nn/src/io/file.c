@@ -212,8 +212,9 @@ static int take_guarded(struct file_bytes *out, struct file_in *file, struct nn_
         return file_no_memory(error, file->path);
     if (mapped) {
         /* NOLINTNEXTLINE(performance-no-int-to-ptr): mapped bytes are never written. */
-        *out =
-            (struct file_bytes){(void *)(uintptr_t)mapped, len, .mapped = true, .borrowed = true};
+        uint8_t *at = (uint8_t *)(uintptr_t)mapped;
+
+        *out = (struct file_bytes){.at = at, .len = len, .mapped = true, .borrowed = true};
         return NN_OK;
     }
     *out = (struct file_bytes){.at = malloc(len), .len = len};
