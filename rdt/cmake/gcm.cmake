@@ -35,7 +35,7 @@ elseif(RDT_LIBCRYPTO)
   set(gcm_include_dirs ${LIBCRYPTO_INCLUDE_DIRS})
   message(STATUS "rdt: OpenSSL's libcrypto will compute AES-GCM")
   if(RDT_IPSEC_MB AND CMAKE_SYSTEM_PROCESSOR MATCHES "^(x86_64|AMD64|amd64)$")
-    message(NOTICE "rdt: encryption is up to four times as fast with intel-ipsec-mb 1.3 to 2.x "
+    message(NOTICE "rdt: encryption is faster with intel-ipsec-mb 1.3 to 2.x "
       "(Debian: libipsec-mb-dev, Fedora: intel-ipsec-mb-devel)")
   endif()
 endif()
