@@ -47,29 +47,35 @@ static size_t first_largest(const float *values, size_t count)
     return best;
 }
 
+struct logits {
+    const float *values;
+    size_t count;
+};
+
 /* The logits of the classes.  `both` is space for those of a binary model. */
-static const float *logits_of(const struct setup *setup, const float *outputs, float both[2])
+static struct logits logits_of(const struct setup *setup, const float *outputs, float both[2])
 {
+    if (prediction_task(setup) != PREDICT_BINARY)
+        return (struct logits){outputs, nn_model_outputs(setup->model)};
     both[0] = -outputs[0];
     both[1] = outputs[0];
-    return prediction_task(setup) == PREDICT_BINARY ? both : outputs;
+    return (struct logits){both, 2};
 }
 
 size_t prediction_scores(const struct setup *setup, const float *outputs, float *scores)
 {
     const enum nn_loss_kind loss = nn_model_loss(setup->model);
     float both[2];
-    const float *logits = logits_of(setup, outputs, both);
-    const size_t count = prediction_width(setup);
+    const struct logits logits = logits_of(setup, outputs, both);
     const bool needs_best = prediction_has_classes(setup) || loss == NN_CROSS_ENTROPY;
-    const size_t best = needs_best ? first_largest(logits, count) : 0;
+    const size_t best = needs_best ? first_largest(logits.values, logits.count) : 0;
 
     if (loss == NN_CROSS_ENTROPY)
-        probabilities_softmax(logits, count, logits[best], scores);
+        probabilities_softmax(logits.values, logits.count, logits.values[best], scores);
     else if (loss == NN_BCE)
-        probabilities_sigmoid(logits, count, scores);
+        probabilities_sigmoid(logits.values, logits.count, scores);
     else
-        memcpy(scores, logits, count * sizeof *scores);
+        memcpy(scores, logits.values, logits.count * sizeof *scores);
     return best;
 }
 
@@ -90,7 +96,9 @@ void prediction_answers(const struct setup *setup, const float *outputs, float *
         for (size_t i = 0; i < count; i++)
             answers[i] = outputs[i] > 0 ? 1.0f : 0.0f;
     } else {
-        answers[0] = (float)first_largest(logits_of(setup, outputs, both), count);
+        const struct logits logits = logits_of(setup, outputs, both);
+
+        answers[0] = (float)first_largest(logits.values, logits.count);
     }
 }
 

@@ -116,7 +116,7 @@ static bool can_map_buffer(void)
     return can_map(BUFFER_ROOM, PROT_READ | PROT_WRITE);
 }
 
-static int fail_for_buffer(struct nn_error *error)
+static void report_no_buffer(struct nn_error *error)
 {
     struct rlimit data = {.rlim_cur = RLIM_INFINITY};
 
@@ -126,7 +126,6 @@ static int fail_for_buffer(struct nn_error *error)
             data.rlim_cur == RLIM_INFINITY
                 ? "vm.overcommit_memory, and CommitLimit in /proc/meminfo"
                 : "ulimit -d");
-    return NN_ENOMEM;
 }
 
 static const char *config_of(void *handle)
@@ -231,8 +230,10 @@ static int load(struct library *out, struct nn_error *error)
                 BLAS_ADDRESSES >> 20);
         return NN_ENOMEM;
     }
-    if (!can_map_buffer()) /* Some versions take one as they are loaded. */
-        return fail_for_buffer(error);
+    if (!can_map_buffer()) { /* Some versions take one as they are loaded. */
+        report_no_buffer(error);
+        return NN_ENOMEM;
+    }
     const int err = open_library(&lib, error);
     if (err < 0)
         return err;
@@ -344,7 +345,8 @@ static int adopt(const struct cpu *cpu, struct library *lib, struct nn_error *er
     lib->callers = map_buffers(lib, 1);
     if (lib->callers == 0) {
         close_library(lib);
-        return fail_for_buffer(error);
+        report_no_buffer(error);
+        return NN_ENOMEM;
     }
     *blas = *lib;
     copies_count = 1;
