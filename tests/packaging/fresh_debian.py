@@ -73,7 +73,8 @@ def check_first_use(root, checkout):
         run(root, "user", "test", "-s", f"{PREFIX}/share/{name}")
     (library,) = Path(f"{root}{PREFIX}").rglob("libtorch_cpu.so")
     assert library.stat().st_nlink > 1, "PyTorch is not a link into uv's cache"
-    run(root, "user", f"{PREFIX}/lib/gradwire-env/bin/python", "-c", f"import bitsandbytes{MAKE_MODEL}")
+    run(root, "user", "env", "HF_HUB_OFFLINE=1", f"{PREFIX}/lib/gradwire-env/bin/python", "-c",
+        f"import bitsandbytes{MAKE_MODEL}")
     run(root, "user", "env", f"PATH={PREFIX}/bin:/usr/bin", "HF_HUB_OFFLINE=1", "GRADWIRE_BIND=127.0.0.1:0",
         *manual.command("README", "gradwire finetune", {r"HuggingFaceTB/\S+": "base"}), "--listen", "127.0.0.1")
     report = json.loads((checkout / "orders/report.json").read_text())

@@ -8,6 +8,8 @@ import os
 import random
 import shlex
 import shutil
+import subprocess
+import sys
 import unittest
 import warnings
 from pathlib import Path
@@ -30,6 +32,7 @@ from gradwire.finetune.result._usage import usage_text
 from gradwire.torch._lm import _export, _opening
 from gradwire.torch._lm._files import find_files, read_config
 from gradwire.torch._lm._generation import Generation, Request
+from mock_hub import MockHub
 from safetensors.torch import load_file, save_file
 from torch.testing import assert_close
 
@@ -38,6 +41,19 @@ TEMPLATE = ("{% for m in messages %}<s> {{ m.role }} {{ m.content }} </s> {% end
 WORDS = ["<s>", "</s>", "<end>", "system", "user", "assistant", *(f"w{number}" for number in range(90))]
 QUESTIONS = ("w1 w2", "w30", "w4 w50")
 SIDE_FILES = {"LICENSE": "terms", "tokenizer.model": "pieces", "preprocessor_config.json": "{}"}
+
+LOCAL_WORK = """
+import sys, torch
+from gradwire import cli
+from gradwire.torch._lm._quantized import require_4_bits
+from peft.import_utils import is_bnb_4bit_available
+
+assert cli.main(["merge", "out"]) == 0
+assert "bitsandbytes" not in sys.modules
+kernels = sys.modules.get("kernels")
+require_4_bits(torch.device("cpu"))
+assert sys.modules.get("kernels") is kernels and is_bnb_4bit_available()
+"""
 
 
 def make_tokenizer(template=TEMPLATE, end="</s>"):
@@ -171,6 +187,22 @@ class Quick(ResultCase):
             except InputError:
                 outcomes.add("refused")
         self.assertEqual(outcomes, {tuple(map(type, Origin())), "refused"})
+
+
+class Privacy(ResultCase):
+    def test_local_work_does_not_contact_the_hub(self):
+        publish("llama")
+        save_varied_adapter()
+        finish()
+        hub = MockHub()
+        self.addCleanup(hub.shutdown)
+        hub.push("c" * 40, {})
+        online = os.environ | {"HF_HUB_OFFLINE": "0", "HF_ENDPOINT": hub.endpoint, "no_proxy": "127.0.0.1"}
+        result = subprocess.run([sys.executable, "-c", LOCAL_WORK], env=online, capture_output=True, text=True,
+                                check=False)
+        self.assertEqual(result.returncode, 0, result.stderr)
+        self.assertNotIn("kernels", result.stderr)
+        self.assertEqual(hub.requested, [])
 
 
 class Layout(ResultCase):

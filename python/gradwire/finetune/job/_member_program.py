@@ -32,23 +32,9 @@ def lasting_objects() -> Iterator[None]:
         gc.enable()
 
 
-def _hide_quantizer_from_peft() -> None:
-    """PEFT would import bitsandbytes, for 2 s and 80 MiB, only to look for its layers, which these models never have.
-
-    It remembers the first answer to whether that package is installed. A base in 4 bits still imports it.
-    """
-    from peft.import_utils import is_bnb_available
-
-    if QUANTIZER not in sys.modules:
-        sys.modules[QUANTIZER] = None  # type: ignore[assignment]  # Python's mark of an absent module
-        is_bnb_available()
-        del sys.modules[QUANTIZER]
-
-
 def import_libraries() -> None:
     with lasting_objects():
         importlib.import_module("gradwire.finetune.train._member")
-        _hide_quantizer_from_peft()
 
 
 def try_4_bits(settings: Settings, device: Device) -> int:

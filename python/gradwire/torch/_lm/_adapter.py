@@ -15,6 +15,7 @@ from ...errors import InputError
 from .._common._randomness import Generators
 from .._common._safetensors import Stored, assemble, read_header
 from ._architecture import non_text_parts, uncalled_layers
+from ._bitsandbytes import hidden_from_peft
 from ._frozen import is_transposed
 from ._outer_names import add_outer_names
 from ._weights import replace_tensors
@@ -62,7 +63,8 @@ def add_adapter(base: Any, lora: Any, seed: int | None) -> Any:
         with torch.device("meta") if seed is None else as_if_loaded(base), warnings.catch_warnings():
             # A saved adapter may exclude parts for images that this model is built without.
             warnings.filterwarnings("ignore", "You have passed exclude_modules")
-            return get_peft_model(base, lora)
+            with hidden_from_peft():
+                return get_peft_model(base, lora)
     except ValueError as error:
         raise InputError(f"PEFT cannot adapt the model of the type {base.config.model_type}: {error}") from None
     finally:

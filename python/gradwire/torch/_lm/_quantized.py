@@ -7,12 +7,14 @@ therefore be on the meta device, be measured, mapped and copied like any other, 
 import importlib.util
 import math
 from collections.abc import Container, Iterable, Iterator
+from typing import Any
 
 import torch
 from torch import Tensor, nn
 
 from ... import _devices
 from ...errors import InputError
+from ._bitsandbytes import load_bitsandbytes
 
 NF4 = "nf4"
 NF4_ALL = "nf4-all"  # with routed experts too. Only `finetune` gives this to Split; it is not public.
@@ -51,16 +53,20 @@ def _pieces(packed: Tensor, shape: tuple[int, ...], piece_values: int) -> Iterat
         yield slice(first, end), scales[blocks], codes[blocks].view(-1, 1)
 
 
+def _state(scales: Tensor, shape: tuple[int, ...], code: str, dtype: torch.dtype) -> Any:
+    functional = load_bitsandbytes().functional
+    return functional.QuantState(scales, torch.Size(shape), blocksize=_BLOCK, quant_type=code, dtype=dtype)
+
+
 def quantize(weight: Tensor, device: torch.device) -> Tensor:
     """Converts a matrix of (outputs, inputs), or a stack of matrices, to NF4 on that device."""
-    from bitsandbytes.functional import quantize_4bit
-
+    functional = load_bitsandbytes().functional
     weight = weight.flatten(0, -2)
     packed = torch.empty(quantized_bytes(weight.numel()), dtype=torch.uint8, device=device)
     for rows, scales, codes in _pieces(packed, weight.shape, _QUANTIZED_AT_ONCE):
         values = weight[rows].to(device).flatten()
         padded = nn.functional.pad(values, (0, -len(values) % _BLOCK))
-        piece_codes, state = quantize_4bit(padded, blocksize=_BLOCK, quant_type=NF4)
+        piece_codes, state = functional.quantize_4bit(padded, blocksize=_BLOCK, quant_type=NF4)
         codes.copy_(piece_codes)
         scales.copy_(state.absmax)
     return packed
@@ -69,13 +75,12 @@ def quantize(weight: Tensor, device: torch.device) -> Tensor:
 def dequantized_rows(packed: Tensor, shape: tuple[int, ...], code: str, dtype: torch.dtype,
                      piece_values: int) -> Iterator[Tensor]:
     """Yields the matrix in pieces of whole rows. `code` is "nf4" or "fp4"."""
-    from bitsandbytes.functional import QuantState, dequantize_4bit
-
+    functional = load_bitsandbytes().functional
     columns = shape[1]
     for rows, scales, codes in _pieces(packed, shape, piece_values):
-        state = QuantState(scales, torch.Size([len(scales), _BLOCK]), blocksize=_BLOCK, quant_type=code, dtype=dtype)
+        state = _state(scales, (len(scales), _BLOCK), code, dtype)
         count = (rows.stop - rows.start) * columns  # without the padding of the last block
-        yield dequantize_4bit(codes, state).view(-1)[:count].view(-1, columns)
+        yield functional.dequantize_4bit(codes, state).view(-1)[:count].view(-1, columns)
 
 
 def join_quantized(parts: Iterable[Tensor], values: int) -> Tensor:
@@ -93,12 +98,11 @@ def join_quantized(parts: Iterable[Tensor], values: int) -> Tensor:
 
 def restore_nf4(packed: Tensor, first: int, out: Tensor) -> None:
     """Fills `out` with whole blocks, from the value at position `first`. Only those travel to its device."""
-    from bitsandbytes.functional import QuantState, dequantize_4bit
-
+    functional = load_bitsandbytes().functional
     blocks = slice(first // _BLOCK, (first + out.numel()) // _BLOCK)
     scales, codes = (part[blocks].to(out.device) for part in _scales_and_codes(packed))
-    state = QuantState(scales, torch.Size([len(scales), _BLOCK]), blocksize=_BLOCK, quant_type=NF4, dtype=out.dtype)
-    out.copy_(dequantize_4bit(codes.view(-1, 1), state).view(out.shape))
+    state = _state(scales, (len(scales), _BLOCK), NF4, out.dtype)
+    out.copy_(functional.dequantize_4bit(codes.view(-1, 1), state).view(out.shape))
 
 
 def suits_fused_product(x: Tensor, shape: tuple[int, ...]) -> bool:
@@ -111,12 +115,9 @@ def suits_fused_product(x: Tensor, shape: tuple[int, ...]) -> bool:
 
 def fused_product(x: Tensor, packed: Tensor, shape: tuple[int, ...], code: str) -> Tensor:
     """Multiplies (tokens, inputs) by the matrix without restoring it, which moves an eighth of the bytes."""
-    from bitsandbytes import matmul_4bit
-    from bitsandbytes.functional import QuantState
-
     scales, codes = _scales_and_codes(packed)
-    state = QuantState(scales, torch.Size(shape), blocksize=_BLOCK, quant_type=code, dtype=x.dtype)
-    return matmul_4bit(x.contiguous(), codes.view(-1, 1), state)
+    state = _state(scales, shape, code, x.dtype)
+    return load_bitsandbytes().matmul_4bit(x.contiguous(), codes.view(-1, 1), state)
 
 
 def why_no_4_bits(device: torch.device) -> str:
@@ -156,12 +157,12 @@ def state_names(name: str, stored_names: Container[str]) -> list[str]:
 
 def repack(name: str, tensors: dict[str, Tensor], shape: tuple[int, ...]) -> Tensor:
     """Joins the tensors of a stored weight. Its values stay exactly as they are."""
-    from bitsandbytes.functional import QuantState, dequantize_blockwise
-
+    functional = load_bitsandbytes().functional
     count = math.prod(shape)
     codes = tensors[name].flatten().view(torch.uint8)
     try:
-        state = QuantState.from_dict({key: tensors[key] for key in state_names(name, tensors)}, torch.device("cpu"))
+        stored = {key: tensors[key] for key in state_names(name, tensors)}
+        state = functional.QuantState.from_dict(stored, torch.device("cpu"))
         # The kernels of bitsandbytes trust these sizes.
         is_valid = (tuple(state.shape) == shape and len(codes) == math.ceil(count / 2) and state.blocksize % _BLOCK == 0
                     and state.absmax.shape == (math.ceil(count / state.blocksize),))
@@ -171,7 +172,9 @@ def repack(name: str, tensors: dict[str, Tensor], shape: tuple[int, ...]) -> Ten
                         and inner.code.shape == (256,) and inner.code.dtype == inner.absmax.dtype == torch.float32)
         if not is_valid:
             raise ValueError("its sizes do not match")
-        scales = dequantize_blockwise(state.absmax, state.state2) + state.offset if state.nested else state.absmax
+        scales = state.absmax
+        if state.nested:
+            scales = functional.dequantize_blockwise(scales, state.state2) + state.offset
         blocks = math.ceil(count / _BLOCK)
         scales = scales.float()[torch.arange(blocks) // (state.blocksize // _BLOCK)]
     except (ValueError, LookupError, TypeError, AttributeError, ArithmeticError, AssertionError, RuntimeError) as error:
