@@ -116,7 +116,9 @@ class InChromium(unittest.TestCase):
     def test_the_architecture_has_its_diagrams_and_fits_a_phone(self):
         self.browser.resize(400, 800)
         self.browser.open(f"{SITE.as_uri()}/docs/architecture.html")
-        self.assertGreaterEqual(self.browser.evaluate("[...document.images].filter(i => i.naturalWidth).length"), 6)
+        shown = self.browser.evaluate("[...document.images].filter(i => i.naturalWidth).length")
+        self.assertEqual(shown, (ROOT / "docs/architecture.md").read_text().count("](diagrams/"))
+        self.assertGreater(shown, 0)
         self.assertLessEqual(self.browser.evaluate("document.documentElement.scrollWidth"), 400)
 
     def test_no_label_leaves_its_diagram(self):
