@@ -50,8 +50,16 @@ from peft.import_utils import is_bnb_4bit_available
 
 assert cli.main(["merge", "out"]) == 0
 assert "bitsandbytes" not in sys.modules
-kernels = sys.modules.get("kernels")
+kernels, seen = sys.modules.get("kernels"), []
+
+class Watcher:  # Only some CPUs make that module use `kernels`.
+    def find_spec(name, *_):
+        if name == "bitsandbytes.backends.cpu.ops":
+            seen.append(sys.modules.get("kernels", "importable"))
+
+sys.meta_path.insert(0, Watcher)
 require_4_bits(torch.device("cpu"))
+assert seen == [None], seen
 assert sys.modules.get("kernels") is kernels and is_bnb_4bit_available()
 """
 

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from types import ModuleType
 
 _NAME = "bitsandbytes"
-_hiding = threading.Lock()
+_hiding = threading.RLock()
 
 
 @contextlib.contextmanager
@@ -35,7 +35,7 @@ def load_bitsandbytes() -> ModuleType:
     logging.getLogger(f"{_NAME}.backends.cpu.ops").setLevel(logging.ERROR)  # it warns that the download failed
     with _as_if_not_installed("kernels"):
         importlib.import_module(f"{_NAME}.functional")
-    return sys.modules[_NAME]
+        return sys.modules[_NAME]
 
 
 @contextlib.contextmanager
@@ -46,12 +46,13 @@ def hidden_from_peft() -> Iterator[None]:
     """
     from peft.import_utils import is_bnb_4bit_available, is_bnb_available
 
-    if _NAME not in sys.modules:
-        is_bnb_available.cache_clear()
-        with _as_if_not_installed(_NAME):
-            is_bnb_available()
-    try:
-        yield
-    finally:
-        is_bnb_available.cache_clear()
-        is_bnb_4bit_available.cache_clear()
+    with _hiding:
+        if _NAME not in sys.modules:
+            is_bnb_available.cache_clear()
+            with _as_if_not_installed(_NAME):
+                is_bnb_available()
+        try:
+            yield
+        finally:
+            is_bnb_available.cache_clear()
+            is_bnb_4bit_available.cache_clear()
