@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: MIT
 #
-# The arithmetic of the dispatcher's blocks, for both programs and for compute/: products, sums, searches and inference.
+# The arithmetic of the dispatcher's blocks, for both programs and for python/native/: products, sums, searches and inference.
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
 set(CMAKE_C_VISIBILITY_PRESET hidden)
 

@@ -3,7 +3,7 @@
 # gradwire-coordinator.  coordinator_core is the part without sockets, files and clocks: tests and
 # the simulator link it too.
 
-# compute/ takes the code of `predict` into a shared library.
+# python/native/ takes the code of `predict` into a shared library.
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
 set(CMAKE_C_VISIBILITY_PRESET hidden)
 

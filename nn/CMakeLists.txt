@@ -32,151 +32,151 @@ set(CMAKE_POSITION_INDEPENDENT_CODE ON)
 set(CMAKE_C_VISIBILITY_PRESET hidden)
 
 add_library(nn STATIC
-  src/io/array.c
-  src/io/array_file.c
-  src/io/checked_rows.c
-  src/data/augment.c
-  src/kernels/best.c
-  src/kernels/rounding_proof.c
-  src/ops/conv.c
-  src/ops/conv_input.c
-  src/ops/conv_output.c
-  src/ops/conv_weight.c
-  src/ops/correlate.c
-  src/ops/rounded.c
-  src/ops/split.c
-  src/ops/unfold.c
-  src/ops/winograd.c
-  src/ops/winograd_weight.c
+  src/readers/io/array.c
+  src/readers/io/array_file.c
+  src/readers/io/checked_rows.c
+  src/readers/data/augment.c
+  src/cpu/kernels/best.c
+  src/cpu/kernels/rounding_proof.c
+  src/cpu/ops/conv.c
+  src/cpu/ops/conv_input.c
+  src/cpu/ops/conv_output.c
+  src/cpu/ops/conv_weight.c
+  src/cpu/ops/correlate.c
+  src/cpu/ops/rounded.c
+  src/cpu/ops/split.c
+  src/cpu/ops/unfold.c
+  src/cpu/ops/winograd.c
+  src/cpu/ops/winograd_weight.c
   src/base/cpu.c
-  src/text/cell.c
-  src/text/date.c
-  src/text/names.c
-  src/text/spelling.c
-  src/text/words.c
-  src/text/notes.c
-  src/text/short_number.c
-  src/io/encoding.c
-  src/io/image.c
-  src/io/npz_arrays.c
-  src/data/classes.c
-  src/data/layout.c
-  src/data/load.c
-  src/data/packed.c
-  src/data/schema.c
-  src/data/schema_json.c
-  src/data/unusable.c
-  src/data/view.c
+  src/readers/text/cell.c
+  src/readers/text/date.c
+  src/readers/text/names.c
+  src/readers/text/spelling.c
+  src/readers/text/words.c
+  src/readers/text/notes.c
+  src/readers/text/short_number.c
+  src/readers/io/encoding.c
+  src/readers/io/image.c
+  src/readers/io/npz_arrays.c
+  src/readers/data/classes.c
+  src/readers/data/layout.c
+  src/readers/data/load.c
+  src/readers/data/packed.c
+  src/readers/data/schema.c
+  src/readers/data/schema_json.c
+  src/readers/data/unusable.c
+  src/readers/data/view.c
   src/base/buffer.c
-  src/io/foreign.c
-  src/table/grid.c
-  src/table/json_rows.c
-  src/table/numbers.c
-  src/table/origin.c
-  src/table/totals.c
-  src/loader/inspect.c
-  src/table/centering.c
-  src/table/csv.c
-  src/table/dialect.c
-  src/table/date_column.c
-  src/table/encode.c
-  src/table/fields.c
-  src/table/frame.c
-  src/table/header.c
-  src/table/profile.c
-  src/table/hints.c
-  src/table/selection.c
-  src/table/settings.c
-  src/table/spellings.c
-  src/table/text_column.c
-  src/table/vocabulary.c
-  src/loader/channels.c
-  src/loader/column_sample.c
-  src/loader/folder.c
-  src/loader/image_cache.c
-  src/loader/image_list.c
-  src/loader/image_survey.c
-  src/loader/image_table.c
-  src/loader/images.c
-  src/loader/inspect_images.c
-  src/loader/layout.c
-  src/loader/matrix_columns.c
-  src/loader/matrix_lines.c
-  src/loader/matrix_table.c
-  src/loader/record_arrays.c
-  src/loader/record_format.c
-  src/loader/record_request.c
-  src/loader/records.c
-  src/loader/split_names.c
-  src/loader/pipeline.c
-  src/loader/pixel_order.c
-  src/loader/plain.c
-  src/loader/quantiles.c
-  src/loader/ranges.c
-  src/loader/robust.c
-  src/loader/rows.c
-  src/loader/scaling.c
-  src/loader/source.c
-  src/loader/split.c
-  src/data/dataset.c
-  src/ops/dense.c
-  src/ops/dense_panels.c
-  src/model/group.c
-  src/ops/dropout.c
+  src/readers/io/foreign.c
+  src/readers/table/grid.c
+  src/readers/table/json_rows.c
+  src/readers/table/numbers.c
+  src/readers/table/origin.c
+  src/readers/table/totals.c
+  src/readers/loader/inspect.c
+  src/readers/table/centering.c
+  src/readers/table/csv.c
+  src/readers/table/dialect.c
+  src/readers/table/date_column.c
+  src/readers/table/encode.c
+  src/readers/table/fields.c
+  src/readers/table/frame.c
+  src/readers/table/header.c
+  src/readers/table/profile.c
+  src/readers/table/hints.c
+  src/readers/table/selection.c
+  src/readers/table/settings.c
+  src/readers/table/spellings.c
+  src/readers/table/text_column.c
+  src/readers/table/vocabulary.c
+  src/readers/loader/channels.c
+  src/readers/loader/column_sample.c
+  src/readers/loader/folder.c
+  src/readers/loader/image_cache.c
+  src/readers/loader/image_list.c
+  src/readers/loader/image_survey.c
+  src/readers/loader/image_table.c
+  src/readers/loader/images.c
+  src/readers/loader/inspect_images.c
+  src/readers/loader/layout.c
+  src/readers/loader/matrix_columns.c
+  src/readers/loader/matrix_lines.c
+  src/readers/loader/matrix_table.c
+  src/readers/loader/record_arrays.c
+  src/readers/loader/record_format.c
+  src/readers/loader/record_request.c
+  src/readers/loader/records.c
+  src/readers/loader/split_names.c
+  src/readers/loader/pipeline.c
+  src/readers/loader/pixel_order.c
+  src/readers/loader/plain.c
+  src/readers/loader/quantiles.c
+  src/readers/loader/ranges.c
+  src/readers/loader/robust.c
+  src/readers/loader/rows.c
+  src/readers/loader/scaling.c
+  src/readers/loader/source.c
+  src/readers/loader/split.c
+  src/readers/data/dataset.c
+  src/cpu/ops/dense.c
+  src/cpu/ops/dense_panels.c
+  src/cpu/group.c
+  src/cpu/ops/dropout.c
   src/base/elementary.c
   src/base/fail.c
-  src/io/file.c
-  src/io/gunzip.c
-  src/ops/finite.c
+  src/readers/io/file.c
+  src/readers/io/gunzip.c
+  src/cpu/ops/finite.c
   src/model/fingerprint.c
   src/blas/gemm.c
   src/blas/library_copy.c
   src/blas/multiply.c
   src/blas/opencl.c
-  src/graph/graph.c
-  src/io/hash.c
-  src/io/idx.c
-  src/inference/batches.c
-  src/inference/direct.c
-  src/inference/inference.c
-  src/inference/ops.c
-  src/inference/plan.c
-  src/inference/tiled.c
-  src/inference/value.c
-  src/inference/weights.c
-  src/inference/window.c
+  src/model/graph.c
+  src/readers/io/hash.c
+  src/readers/io/idx.c
+  src/cpu/inference/batches.c
+  src/cpu/inference/direct.c
+  src/cpu/inference/inference.c
+  src/cpu/inference/ops.c
+  src/cpu/inference/plan.c
+  src/cpu/inference/tiled.c
+  src/cpu/inference/value.c
+  src/cpu/inference/weights.c
+  src/cpu/inference/window.c
   src/model/init.c
-  src/ops/join.c
-  src/model/leaf.c
-  src/ops/loss.c
+  src/cpu/ops/join.c
+  src/cpu/leaf.c
+  src/cpu/ops/loss.c
   src/base/memory.c
   src/model/model.c
   src/model/node.c
-  src/ops/norm.c
-  src/io/npy.c
-  src/io/npyhead.c
+  src/cpu/ops/norm.c
+  src/readers/io/npy.c
+  src/readers/io/npyhead.c
   src/model/optim.c
   src/model/running.c
   src/model/tuning.c
-  src/data/order.c
+  src/readers/data/order.c
   src/base/philox.c
   src/base/sort.c
-  src/model/packed.c
+  src/cpu/packed.c
   src/model/plan.c
-  src/ops/pointwise.c
-  src/ops/pool.c
+  src/cpu/ops/pointwise.c
+  src/cpu/ops/pool.c
   src/blas/product.c
   src/blas/weighted_sum.c
-  src/io/safetensors.c
-  src/ops/softmax.c
-  src/graph/blocks.c
+  src/readers/io/safetensors.c
+  src/cpu/ops/softmax.c
+  src/model/blocks.c
   src/model/spec.c
-  src/io/table.c
+  src/readers/io/table.c
   src/base/thread.c)
 
 # These have loops over all values of a table.
-set_source_files_properties(src/loader/robust.c PROPERTIES COMPILE_OPTIONS "-O3;-fno-trapping-math")
-set_source_files_properties(src/io/array.c src/loader/ranges.c src/loader/rows.c PROPERTIES COMPILE_OPTIONS -O3)
+set_source_files_properties(src/readers/loader/robust.c PROPERTIES COMPILE_OPTIONS "-O3;-fno-trapping-math")
+set_source_files_properties(src/readers/io/array.c src/readers/loader/ranges.c src/readers/loader/rows.c PROPERTIES COMPILE_OPTIONS -O3)
 
 target_include_directories(nn PUBLIC
   $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/include>
@@ -191,7 +191,7 @@ target_link_libraries(nn PRIVATE $<BUILD_INTERFACE:gradwire_options> PkgConfig::
 # The libraries' flags reach only those readers, so a compiler cache shares all other objects.
 if(GRADWIRE_CORE)
   set(NN_FORMAT_MODULES "")
-  target_sources(nn PRIVATE src/io/image_absent.c src/io/npz_absent.c)
+  target_sources(nn PRIVATE src/readers/io/image_absent.c src/readers/io/npz_absent.c)
 else()
   set(NN_FORMAT_MODULES libpng libjpeg libtiff-4 libwebp libwebpdemux libexif libzip)
   pkg_check_modules(NN_FORMATS IMPORTED_TARGET ${NN_FORMAT_MODULES})
@@ -200,8 +200,8 @@ else()
       "libpng-dev libjpeg-dev libtiff-dev libwebp-dev libexif-dev libzip-dev). "
       "Install them, or build without these features: cmake --preset core")
   endif()
-  add_library(nn_readers OBJECT src/io/image_bmp.c src/io/image_decoder.c src/io/image_jpeg.c
-    src/io/image_png.c src/io/image_tiff.c src/io/image_webp.c src/io/npz.c)
+  add_library(nn_readers OBJECT src/readers/io/image_bmp.c src/readers/io/image_decoder.c src/readers/io/image_jpeg.c
+    src/readers/io/image_png.c src/readers/io/image_tiff.c src/readers/io/image_webp.c src/readers/io/npz.c)
   target_include_directories(nn_readers PRIVATE include)
   target_compile_options(nn_readers PRIVATE -ffp-contract=off)
   target_compile_definitions(nn_readers PRIVATE _POSIX_C_SOURCE=200809L)
@@ -218,23 +218,23 @@ set(NN_LOOPS_OPTIONS gradwire_options)
 if(GRADWIRE_SANITIZE AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
   set(NN_LOOPS -O1)
   # In unrolled tiles these checks take most of the compile time.  Accesses are still checked.
-  set_source_files_properties(src/kernels/rows.c src/kernels/dots.c src/kernels/blocked.c src/kernels/sparse.c
+  set_source_files_properties(src/cpu/kernels/rows.c src/cpu/kernels/dots.c src/cpu/kernels/blocked.c src/cpu/kernels/sparse.c
     PROPERTIES COMPILE_OPTIONS
     "-fno-sanitize=pointer-overflow,null,alignment,object-size;-fno-sanitize-address-use-after-scope")
   # At -O1 this file takes eight times as long to compile.
-  set_source_files_properties(src/kernels/transforms.c PROPERTIES COMPILE_OPTIONS -Og)
+  set_source_files_properties(src/cpu/kernels/transforms.c PROPERTIES COMPILE_OPTIONS -Og)
 elseif(GRADWIRE_SANITIZE)
   set(NN_LOOPS_OPTIONS)
 endif()
 if(CMAKE_C_COMPILER_ID STREQUAL "GNU") # on AArch64 early scheduling spills a tile's sums
   list(APPEND NN_LOOPS -fno-schedule-insns)
   # gcc would compute the vectors of approx.h one after the other.
-  set_source_files_properties(src/kernels/kernels.c PROPERTIES COMPILE_OPTIONS -fno-tree-ter)
+  set_source_files_properties(src/cpu/kernels/kernels.c PROPERTIES COMPILE_OPTIONS -fno-tree-ter)
 endif()
 set_source_files_properties(src/blas/weighted_sum.c PROPERTIES COMPILE_OPTIONS "${NN_LOOPS}")
 function(nn_loops file isa)
   set(table ${file}_${isa})
-  add_library(nn_${table} OBJECT src/kernels/${file}.c)
+  add_library(nn_${table} OBJECT src/cpu/kernels/${file}.c)
   target_include_directories(nn_${table} PRIVATE include)
   string(TOUPPER ${file} macro)
   target_compile_definitions(nn_${table} PRIVATE ISA=${isa})

@@ -161,5 +161,5 @@ build_dir() {
 
 # sources: every C file of the tree, one a line.
 sources() {
-    find rdt nn cluster lib train blocks compute coordinator node tests tools -name '*.[ch]' -not -path '*/build*/*' | sort
+    find rdt nn cluster lib train blocks python/native coordinator node tests tools -name '*.[ch]' -not -path '*/build*/*' | sort
 }

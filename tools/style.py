@@ -8,7 +8,7 @@ import pathlib
 import re
 import sys
 
-ROOTS = ("rdt", "nn", "cluster", "lib", "train", "blocks", "compute", "coordinator", "node", "tests", "tools")
+ROOTS = ("rdt", "nn", "cluster", "lib", "train", "blocks", "python/native", "coordinator", "node", "tests", "tools")
 SPDX = "/* SPDX-License-Identifier: MIT */"
 FUNCTION_LINES = 70
 UNFINISHED = re.compile(r"\b(TODO|FIXME|XXX|HACK)\b(?!\(#\d+\))")

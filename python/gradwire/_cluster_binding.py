@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""The declarations of gradwire/cluster.h and of compute/matrices, for ctypes."""
+"""The declarations of gradwire/cluster.h and of python/native/matrices, for ctypes."""
 import ctypes
 import functools
 from ctypes import (POINTER, c_bool, c_char_p, c_double, c_int, c_int64, c_size_t, c_uint16, c_uint32, c_uint64,

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Writes data frames so that the programs read them as they read any table. No value is encoded here.
 
-Numeric columns stay in binary, and the others become CSV text. nn/src/table/numbers.h describes the file.
+Numeric columns stay in binary, and the others become CSV text. nn/src/readers/table/numbers.h describes the file.
 """
 import contextlib
 import datetime

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""A model that is ready to predict in this process. compute/predict.h describes the C functions."""
+"""A model that is ready to predict in this process. python/native/predict.h describes the C functions."""
 
 import contextlib
 import ctypes

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Loads a file or folder of samples in this process. compute/sample_file.h describes the C functions."""
+"""Loads a file or folder of samples in this process. python/native/sample_file.h describes the C functions."""
 
 import ctypes
 import functools

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Opens a file, which may be compressed, as text. The rule for its encoding is that of nn/src/io/encoding.h."""
+"""Opens a file, which may be compressed, as text. The rule for its encoding is that of nn/src/readers/io/encoding.h."""
 
 import bz2
 import codecs

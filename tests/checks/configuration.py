@@ -62,7 +62,7 @@ def defaults():
 
 def kinds():
     """Layers and losses, as a description names them."""
-    layers = (ROOT / "nn/src/graph/graph.c").read_text().split("names[NN_KINDS] = {")[1].split("}")[0]
+    layers = (ROOT / "nn/src/model/graph.c").read_text().split("names[NN_KINDS] = {")[1].split("}")[0]
     losses = (ROOT / "nn/src/model/spec.c").read_text().split("loss_names[NN_LOSSES] = {")[1]
     return re.findall(r'"(\w+)"', layers + losses.split("}")[0])
 

@@ -16,7 +16,7 @@ import sys
 import tempfile
 
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
-PARTS = ("blocks", "cmake", "cluster", "compute", "coordinator", "docs", "examples", "lib", "nn", "node", "python",
+PARTS = ("blocks", "cmake", "cluster", "coordinator", "docs", "examples", "lib", "nn", "node", "python",
          "rdt", "tests", "tools", "train")
 SPDX = "/* SPDX-License-Identifier: MIT */\n"
 failures = []

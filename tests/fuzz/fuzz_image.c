@@ -3,7 +3,7 @@
  */
 #include "fuzz.h"
 
-#include <nn/src/io/image.h>
+#include <nn/src/readers/io/image.h>
 
 #include <assert.h>
 #include <string.h>

@@ -2,7 +2,7 @@
 /* A table of image paths.  It lists no more files than it has bytes, each with its answers. */
 #include "fuzz.h"
 
-#include <nn/src/loader/image_table.h>
+#include <nn/src/readers/loader/image_table.h>
 
 #include <assert.h>
 #include <string.h>

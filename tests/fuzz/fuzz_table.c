@@ -7,8 +7,8 @@
 #include "fuzz.h"
 
 #include <nn/data.h>
-#include <nn/src/data/dataset.h>
-#include <nn/src/text/date.h>
+#include <nn/src/readers/data/dataset.h>
+#include <nn/src/readers/text/date.h>
 
 #include <assert.h>
 #include <stdlib.h>

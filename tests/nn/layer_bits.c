@@ -5,7 +5,7 @@
  * resume.  It needs no test library, so that it can be cross-compiled.
  */
 #include "backward_threads.h"
-#include "nn/src/ops/loss.h"
+#include "nn/src/cpu/ops/loss.h"
 
 #include <assert.h>
 #include <inttypes.h>

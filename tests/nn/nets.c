@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "nets.h"
 
-#include "nn/src/graph/graph.h"
+#include "nn/src/model/graph.h"
 #include "reference.h"
 
 #include <assert.h>

@@ -252,7 +252,7 @@ static void softmax(const struct job *job)
     }
 }
 
-/* The rule of nn/src/ops/dropout.c, said again. */
+/* The rule of nn/src/cpu/ops/dropout.c, said again. */
 static void dropout(const struct job *job)
 {
     const struct nn_batch *batch = job->run->batch;

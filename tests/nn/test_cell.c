@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 #include "nn/nn.h"
-#include "nn/src/text/cell.h"
+#include "nn/src/readers/text/cell.h"
 
 #include <check.h>
 #include <math.h>

@@ -2,7 +2,7 @@
 #define _GNU_SOURCE /* memfd_create */
 
 #include "nn/mapping.h"
-#include "nn/src/data/load.h"
+#include "nn/src/readers/data/load.h"
 
 #include <check.h>
 #include <stdio.h>

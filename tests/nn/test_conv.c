@@ -3,7 +3,7 @@
  * Convolutions and dense layers of random shapes against plain loops, on small whole numbers: every
  * sum is exact, so results must be equal whatever the order, and pools meet equal values.
  */
-#include "nn/src/ops/op.h"
+#include "nn/src/cpu/ops/op.h"
 
 #include "suite.h"
 

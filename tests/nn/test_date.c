@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "nn/src/text/date.h"
+#include "nn/src/readers/text/date.h"
 #include "suite.h"
 
 #include <stdio.h>

@@ -4,8 +4,8 @@
 
 #include "backward_threads.h"
 #include "nn/src/model/model.h"
-#include "nn/src/ops/dense.h"
-#include "nn/src/ops/dense_panels.h"
+#include "nn/src/cpu/ops/dense.h"
+#include "nn/src/cpu/ops/dense_panels.h"
 #include "nn/tuning.h"
 #include "suite.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "nn/src/kernels/kernels.h"
+#include "nn/src/cpu/kernels/kernels.h"
 
 #include "nn/nn.h"
 #include "nn/src/base/cpu.h"

@@ -3,8 +3,8 @@
 #include "disk.h"
 #include "nn/data.h"
 #include "nn/src/base/sort.h"
-#include "nn/src/data/packed.h"
-#include "nn/src/text/words.h"
+#include "nn/src/readers/data/packed.h"
+#include "nn/src/readers/text/words.h"
 #include "suite.h"
 
 #include <math.h>

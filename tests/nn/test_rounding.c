@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* The products of bfloat16 against scalar loops, bit for bit, and the proof of the instruction. */
-#include "nn/src/ops/rounded.h"
+#include "nn/src/cpu/ops/rounded.h"
 
 #include "nn/parallel.h"
 #include "nn/src/base/cpu.h"

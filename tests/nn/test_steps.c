@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "nn/src/kernels/steps.h"
+#include "nn/src/cpu/kernels/steps.h"
 
 #include "nn/src/base/cpu.h"
 #include "suite.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* Every build of the tiles against plain loops of fmaf: the same bits, or nothing is. */
-#include "nn/src/kernels/tiles.h"
+#include "nn/src/cpu/kernels/tiles.h"
 
 #include "nn/nn.h"
 #include "nn/src/base/cpu.h"

@@ -6,7 +6,7 @@
 #include "init.h"
 
 #include "../base/elementary.h"
-#include "../kernels/steps.h"
+#include "../cpu/kernels/steps.h"
 #include "model.h"
 
 #include <assert.h>

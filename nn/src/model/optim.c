@@ -5,7 +5,7 @@
  */
 #include "../base/elementary.h"
 #include "../base/sizes.h"
-#include "../kernels/steps.h"
+#include "../cpu/kernels/steps.h"
 #include "nn/internal/shared_update.h"
 
 #include <assert.h>

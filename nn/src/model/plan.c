@@ -7,8 +7,8 @@
  */
 #include "plan.h"
 
-#include "../ops/signs.h"
-#include "../ops/winograd.h"
+#include "../cpu/ops/signs.h"
+#include "../cpu/ops/winograd.h"
 
 #include <assert.h>
 #include <stdlib.h>

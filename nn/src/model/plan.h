@@ -6,7 +6,7 @@
  * How a graph is run: which nodes are done together, and where in one arena each value lies while
  * somebody still needs it.  A function of the graph and the number of samples alone.
  */
-#include "../ops/op.h"
+#include "../cpu/ops/op.h"
 
 enum { BUFFER_NONE = -1 };
 

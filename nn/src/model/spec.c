@@ -4,7 +4,7 @@
  * place and says what is allowed.
  */
 #include "../base/fail.h"
-#include "../graph/blocks.h"
+#include "blocks.h"
 #include "model.h"
 
 #include <float.h>

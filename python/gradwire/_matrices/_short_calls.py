@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Products and means of contiguous floats, which skip the description of a request: see compute/matrices.
+"""Products and means of contiguous floats, which skip the description of a request: see python/native/matrices.
 
 Each function returns None for anything else, including all that is invalid. A request then computes or refuses it.
 """

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""The encoding `robust` of a table's columns as ONNX operators. It follows nn/src/loader/robust.c."""
+"""The encoding `robust` of a table's columns as ONNX operators. It follows nn/src/readers/loader/robust.c."""
 import functools
 import math
 

@@ -20,7 +20,7 @@ from ._sheet_survey import SheetSurvey, survey_sheet
 _WHOLE_MAX = 1e16  # Python writes larger numbers with an exponent.
 _DAY_S = 86400
 _NAMES_SHOWN_LEN = 160
-_TOTALS_CAPTIONS = ("total", "totals", "total:", "grand total", "sum")  # as in nn/src/table/frame.c
+_TOTALS_CAPTIONS = ("total", "totals", "total:", "grand total", "sum")  # as in nn/src/readers/table/frame.c
 _MIDNIGHT = "00:00:00"
 _DATE = re.compile(r"\d{4}-\d\d-\d\d")
 

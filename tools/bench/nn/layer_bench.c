@@ -13,8 +13,8 @@
 #define _POSIX_C_SOURCE 200809L
 
 #include "nn/parallel.h"
-#include "nn/src/inference/pass.h"
-#include "nn/src/ops/loss.h"
+#include "nn/src/cpu/inference/pass.h"
+#include "nn/src/cpu/ops/loss.h"
 
 #include <stdio.h>
 #include <stdlib.h>

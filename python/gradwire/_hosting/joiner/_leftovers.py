@@ -32,7 +32,7 @@ _NO_RESULT = re.compile(r"settings\.json|state/.*|(.*/)?(__pycache__/.*|finished
 _CHECKPOINT = re.compile(r"(.*/)?(finished-)?step-\d+(\.safetensors|\.pt|-[0-9a-f]{8}/.*)")
 # The host of a job that keeps its checkpoints in `state` need not train, and that of a split model has only its part.
 _CHECKPOINT_THAT_HOST_MAY_LACK = re.compile(r"state/.*|(.*/)?step-\d+-[0-9a-f]{8}/.*")
-# The folders of node/disk/panel_cache.c and nn/src/loader/image_cache.c, whose files may go at any time.
+# The folders of node/disk/panel_cache.c and nn/src/readers/loader/image_cache.c, whose files may go at any time.
 _COPIES_OF_INPUTS = {
     "panels": ("parts of matrices", re.compile(r"[0-9a-f]{16}(-[0-9a-f]+){4}|partial|usage")),
     "images": ("decoded images", re.compile(r"[0-9a-f]{32}\.pixels|\.gradwire-\d+-\d+\.tmp")),

@@ -1,0 +1,597 @@
+/* SPDX-License-Identifier: MIT */
+#include "hints.h"
+
+#include "../../base/elementary.h"
+#include "../../base/sort.h"
+#include "../text/date.h"
+#include "../text/words.h"
+
+#include <math.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum {
+    SAMPLE_ROWS = 4096,
+    TEXTS_READ = 1024,       /* distinct values of a text column, from all parts of the file */
+    SENTENCE_WORDS = 3,      /* twice as many in texts that recur, which may be categories */
+    BAD_DATES_ONE_IN = 1000, /* so few are typing errors */
+    ROWS_MIN = 20,           /* fewer show no pattern */
+    CODES_MIN = 10,
+    CLASSES_LIKELY = 20,  /* an integer column with more values is a measurement */
+    CODE_ROWS = 4,        /* for each code, on average */
+    MEASUREMENT_MIN = 20, /* distinct values */
+    SENTINEL_SPANS = 5,
+    SENTINEL_ROWS = 5, /* with an extreme that is no usual marker */
+    YEAR_MIN = 1900,
+    YEAR_MAX = 2100
+};
+
+static const double skewness_min = 1.75;
+static const double trend_min = 0.8; /* the share of a target's variance that a line explains */
+
+struct pair {
+    float value, answer;
+};
+
+/* Of all the numbers of each column: (width) each. */
+struct ranges {
+    float *lows, *highs;
+    float *next_lows, *next_highs; /* the nearest different numbers */
+};
+
+struct survey {
+    const struct frame *frame;
+    struct ranges ranges;
+    size_t answer; /* the first column of labels or targets, or NAMES_NONE */
+    bool has_classes;
+    size_t classes;
+    size_t rows[SAMPLE_ROWS], row_count; /* in random order */
+
+    /* Of the column in hand, without missing values and its sentinel. */
+    struct pair pairs[SAMPLE_ROWS]; /* in random order until sort_pairs */
+    size_t count;
+    size_t distinct; /* 0 until they are sorted */
+    size_t changes;  /* of the answer between neighbours, before the pairs were sorted */
+    float low, high;
+
+    uint64_t keys[SAMPLE_ROWS], scratch[SAMPLE_ROWS]; /* for sorting the pairs */
+};
+
+static float cell_at(const struct frame *frame, size_t row, size_t column)
+{
+    return frame->cells[row * frame->width + column];
+}
+
+/* Is a word of the name in the list?  "storeId" and "store_id" both have the word "id". */
+static bool has_word(const char *name, const char *list)
+{
+    char spaced[2 * CELL_TEXT_MAX], word[WORD_BYTES_MAX];
+    struct cell rest = {.at = spaced};
+
+    for (size_t i = 0; name[i] && i < CELL_TEXT_MAX; i++) {
+        if (i > 0 && name[i] >= 'A' && name[i] <= 'Z' && name[i - 1] >= 'a' && name[i - 1] <= 'z')
+            spaced[rest.len++] = ' ';
+        spaced[rest.len++] = name[i];
+    }
+    while (nn_words_next(&rest, word)) {
+        if (nn_cell_is_in(nn_cell_of(word), list))
+            return true;
+    }
+    return false;
+}
+
+bool nn_hints_is_code_name(const char *name)
+{
+    return has_word(name, "id\ncode\nzip\nzipcode\npostcode\npostal");
+}
+
+/* ---------- text ---------- */
+
+static void describe_text(struct nn_column *out, const struct frame *frame, size_t idx)
+{
+    const struct frame_column *column = &frame->columns[idx];
+    const size_t count = column->values.count < TEXTS_READ ? column->values.count : TEXTS_READ;
+    const bool recurs = !column->overflowed && 2 * out->distinct <= frame->rows - out->missing;
+    size_t dates = 0, days = 0, words = 0, names = 0;
+
+    for (size_t i = 0; i < count; i++) {
+        const size_t position = i * column->values.count / count;
+        const struct cell text = nn_cell_of(nn_names_at(&column->values, position));
+        struct date date;
+
+        /* Long numbers among the text are more often keys than times. */
+        if (!nn_cell_is_number(text) &&
+            (nn_date_parse(text, false, &date) || nn_date_parse(text, true, &date))) {
+            dates++;
+            days += date.has_day;
+        }
+        words += nn_words_count(text);
+        /* "Order 1001" is a key. */
+        names += memchr(text.at, ' ', text.len) && !strchr("0123456789", text.at[text.len - 1]);
+    }
+    out->hints.is_date = 10 * (days > 0 ? days : dates) >= 9 * count;
+    const bool has_sentences = out->is_identifier && words >= SENTENCE_WORDS * count * (1 + recurs);
+    const bool has_names = out->is_identifier && !recurs && 2 * names > count;
+    out->hints.is_free_text = (has_sentences || has_names) && !out->hints.is_date &&
+                              !has_word(out->name, "id\nuuid\nguid\nkey\nhash\nphone\nip\nemail");
+    out->hints.is_code = !out->hints.is_date && out->is_identifier && recurs;
+}
+
+/* ---------- numbers ---------- */
+
+/* 99, -999, 999.9 and the like, or the limit of a 16-bit integer. */
+static bool looks_like_sentinel(float value)
+{
+    const double size = fabs((double)value), fraction = size - floor(size);
+    double nines = 99;
+
+    if (value == -32768 || size == 32767 || value == 65535)
+        return true;
+    while (nines < floor(size))
+        nines = 10 * nines + 9;
+    return (float)nines == (float)floor(size) && (fraction == 0 || fraction > 0.89);
+}
+
+/* Finds each column's lowest and highest number, apart from one that is left out for each.  All
+ * are (width).  Going by rows reads the table once, and lets the compiler vectorize. */
+static void find_extremes(const struct frame *frame, const float *not_low, const float *not_high,
+                          float *restrict low, float *restrict high)
+{
+    const size_t width = frame->width;
+
+    for (size_t i = 0; i < width; i++) {
+        low[i] = INFINITY;
+        high[i] = -INFINITY;
+    }
+    for (size_t row = 0; row < frame->rows; row++) {
+        const float *cells = frame->cells + row * width;
+
+        for (size_t i = 0; i < width; i++) {
+            const float for_low = cells[i] != not_low[i] ? cells[i] : INFINITY;
+            const float for_high = cells[i] != not_high[i] ? cells[i] : -INFINITY;
+
+            low[i] = for_low < low[i] ? for_low : low[i];
+            high[i] = for_high > high[i] ? for_high : high[i];
+        }
+    }
+}
+
+/* Free `lows`, which holds all four arrays. */
+static struct ranges measure_ranges(const struct frame *frame)
+{
+    const size_t width = frame->width;
+    float *all = malloc(4 * width * sizeof *all);
+
+    if (!all)
+        return (struct ranges){.lows = NULL};
+    const struct ranges ranges = {all, all + width, all + 2 * width, all + 3 * width};
+    for (size_t i = 0; i < width; i++)
+        ranges.next_lows[i] = ranges.next_highs[i] = NAN;
+    find_extremes(frame, ranges.next_lows, ranges.next_highs, ranges.lows, ranges.highs);
+    find_extremes(frame, ranges.lows, ranges.highs, ranges.next_lows, ranges.next_highs);
+    return ranges;
+}
+
+static size_t count_value(const struct frame *frame, size_t idx, float value)
+{
+    size_t count = 0;
+
+    for (size_t row = 0; row < frame->rows; row++)
+        count += cell_at(frame, row, idx) == value;
+    return count;
+}
+
+/* Judges an extreme of a column, whose other values have the survey's range. */
+static void judge_extreme(const struct survey *survey, struct nn_hints *hints, size_t idx)
+{
+    const float value = hints->sentinel;
+    const float gap = value < survey->low ? survey->low - value : value - survey->high;
+    const bool is_only_negative = value < 0 && survey->low >= 0;
+    const bool is_apart =
+        gap > SENTINEL_SPANS * (survey->high - survey->low) && (value < 0 || value > survey->high);
+
+    if (survey->low >= survey->high || !(is_only_negative || is_apart))
+        return;
+    const size_t count = count_value(survey->frame, idx, value);
+    const bool is_usual = looks_like_sentinel(value);
+
+    hints->has_sentinel = is_usual && (count > 1 || (is_apart && value < 0));
+    hints->may_have_sentinel =
+        !hints->has_sentinel && (is_usual || (is_apart && count >= SENTINEL_ROWS));
+}
+
+/* An extreme that stands apart from all other values.  It is certain only if it is a usual marker.
+ */
+static void find_sentinel(struct survey *survey, struct nn_hints *hints, size_t idx)
+{
+    const struct ranges *ranges = &survey->ranges;
+    const float extremes[] = {ranges->lows[idx], ranges->highs[idx]};
+
+    for (size_t i = 0; i < 2 && extremes[0] < extremes[1] && !hints->may_have_sentinel; i++) {
+        if (extremes[i] >= 0 && !looks_like_sentinel(extremes[i]))
+            continue;
+        hints->sentinel = extremes[i];
+        survey->low = i == 0 ? ranges->next_lows[idx] : extremes[0];
+        survey->high = i == 0 ? extremes[1] : ranges->next_highs[idx];
+        judge_extreme(survey, hints, idx);
+        if (hints->has_sentinel)
+            return;
+    }
+    survey->low = extremes[0];
+    survey->high = extremes[1];
+}
+
+static size_t count_changes(const struct survey *survey)
+{
+    size_t changes = 0;
+
+    for (size_t i = 1; i < survey->count; i++)
+        changes += survey->pairs[i].answer != survey->pairs[i - 1].answer;
+    return changes;
+}
+
+static void add_pair(struct survey *survey, const struct nn_hints *hints, size_t row, size_t idx)
+{
+    const struct pair pair = {
+        cell_at(survey->frame, row, idx),
+        survey->answer == NAMES_NONE ? 0 : cell_at(survey->frame, row, survey->answer)};
+
+    if (!isnan(pair.value) && !isnan(pair.answer) &&
+        !(hints->has_sentinel && pair.value == hints->sentinel))
+        survey->pairs[survey->count++] = pair;
+}
+
+/* By value, and then by answer. */
+static void sort_pairs(struct survey *survey)
+{
+    if (survey->distinct > 0)
+        return;
+    for (size_t i = 0; i < survey->count; i++) {
+        const struct pair pair = survey->pairs[i];
+
+        survey->keys[i] = (uint64_t)sort_key_of(pair.value) << 32 | sort_key_of(pair.answer);
+    }
+    nn_sort_keys(survey->keys, survey->scratch, survey->count);
+    for (size_t i = 0; i < survey->count; i++) {
+        const uint64_t key = survey->keys[i];
+
+        survey->pairs[i] =
+            (struct pair){sort_value_of((uint32_t)(key >> 32)), sort_value_of((uint32_t)key)};
+    }
+    for (size_t i = 0; i < survey->count; i++)
+        survey->distinct += i == 0 || survey->pairs[i].value > survey->pairs[i - 1].value;
+}
+
+static void draw_pairs(struct survey *survey, const struct nn_hints *hints, size_t idx)
+{
+    survey->count = survey->distinct = 0;
+    for (size_t i = 0; i < survey->row_count; i++)
+        add_pair(survey, hints, survey->rows[i], idx);
+}
+
+/* Takes all the rows of some of the values, so that each recurs as often as it does in the file. */
+static void draw_groups(struct survey *survey, const struct nn_column *column, size_t idx)
+{
+    const uint64_t present = survey->frame->rows - column->missing;
+    const uint64_t one_in = present / SAMPLE_ROWS + 1;
+
+    survey->count = survey->distinct = 0;
+    for (size_t row = 0; row < survey->frame->rows && survey->count < SAMPLE_ROWS; row++) {
+        const float value = cell_at(survey->frame, row, idx);
+
+        if (nn_hash64(&value, sizeof value) % one_in == 0)
+            add_pair(survey, &column->hints, row, idx);
+    }
+    sort_pairs(survey);
+}
+
+/* unit 0: of the values; else of their logarithms. */
+static double skewness(const struct survey *survey, double unit)
+{
+    const double count = (double)survey->count;
+    double values[SAMPLE_ROWS], sum = 0, squares = 0, cubes = 0;
+
+    for (size_t i = 0; i < survey->count; i++) {
+        const double raw = (double)survey->pairs[i].value;
+
+        values[i] = unit > 0 ? elementary_log(1 + raw / unit) : raw;
+        sum += values[i];
+    }
+    const double mean = sum / count;
+    for (size_t i = 0; i < survey->count; i++) {
+        const double distance = values[i] - mean;
+
+        squares += distance * distance;
+        cubes += distance * distance * distance;
+    }
+    const double variance = squares / count;
+    return cubes / count / (variance * sqrt(variance));
+}
+
+/* A target that is often 0 keeps its scale: the mean of its logarithm would be far too low. */
+static bool is_skewed(struct survey *survey, bool is_answer)
+{
+    const double plain = survey->low < 0 ? 0 : skewness(survey, 0);
+    size_t zeros = 0;
+
+    if (!(plain > skewness_min)) /* NaN for a constant */
+        return false;
+    sort_pairs(survey);
+    if (survey->distinct < MEASUREMENT_MIN)
+        return false;
+    while (survey->pairs[zeros].value == 0)
+        zeros++;
+    if (is_answer && 10 * zeros > survey->count)
+        return false;
+    const float unit = survey->pairs[zeros + (survey->count - zeros) / 100].value;
+    return 2 * fabs(skewness(survey, (double)unit)) < plain;
+}
+
+/* 20210315, or seconds or milliseconds since 1970.  A float holds the day only to within 1. */
+static bool is_numeric_date(const struct survey *survey, const struct nn_column *column, size_t idx)
+{
+    const char *name = column->name;
+    const bool is_json = survey->frame->origin.format == ORIGIN_JSON;
+
+    if ((survey->low >= 1e9f && survey->high < 4e9f) ||
+        ((survey->low >= 1e12f || (is_json && survey->high >= 1e11f)) && survey->high < 4e12f))
+        return has_word(name, "time\ntimestamp\ndate\ndatetime\nepoch\nts\nat\ncreated\nupdated");
+    if (survey->low < YEAR_MIN * 1e4f || survey->high > YEAR_MAX * 1e4f ||
+        survey->low >= survey->high)
+        return false;
+    const uint64_t bad_max = (survey->frame->rows - column->missing) / BAD_DATES_ONE_IN;
+    uint64_t bad = 0;
+    for (size_t row = 0; row < survey->frame->rows && bad <= bad_max; row++) {
+        const float cell = cell_at(survey->frame, row, idx);
+
+        /* It is missing, or the sentinel. */
+        if (!(cell >= survey->low && cell <= survey->high))
+            continue;
+        const int value = (int)cell, month = value / 100 % 100;
+
+        bad += month < 1 || month > 12 || value % 100 > 32;
+    }
+    return bad <= bad_max;
+}
+
+/*
+ * Are the numbers labels without an order?  Then the mean answer differs as much between
+ * neighbouring numbers as between any two (von Neumann's ratio), and by more than chance explains.
+ * The answer is reduced to yes or no around `pivot`, so that its outliers do not count.
+ */
+static bool has_no_order(const struct survey *survey, float pivot)
+{
+    double within = 0, squares = 0, steps = 0, total = 0, last_mean = 0, last_rows = 0;
+    const double count = (double)survey->count, groups = (double)survey->distinct;
+
+    for (size_t i = 0; i < survey->count;) {
+        const float value = survey->pairs[i].value;
+        double rows = 0, yes = 0;
+
+        for (; i < survey->count && survey->pairs[i].value == value; i++) {
+            const float answer = survey->pairs[i].answer;
+
+            rows++;
+            yes += survey->has_classes ? answer == pivot : answer > pivot;
+        }
+        const double mean = yes / rows;
+
+        within += yes * (1 - mean);
+        squares += yes * mean;
+        total += yes;
+        if (last_rows > 0)
+            steps += (mean - last_mean) * (mean - last_mean) / (1 / rows + 1 / last_rows);
+        last_mean = mean;
+        last_rows = rows;
+    }
+    const double between = squares - total * total / count;
+    return steps / (groups - 1) > 3 * within / (count - groups) && 2 * steps > between;
+}
+
+static bool has_recurring_codes(const struct survey *survey)
+{
+    return survey->distinct >= CODES_MIN && CODE_ROWS * survey->distinct <= survey->count;
+}
+
+/* It may replace the survey's pairs. */
+static bool is_code(struct survey *survey, const struct nn_column *column, size_t idx, float pivot)
+{
+    const uint64_t present = survey->frame->rows - column->missing;
+    const uint64_t distinct = column->distinct - column->hints.has_sentinel;
+    const bool are_years = survey->low >= YEAR_MIN && survey->high <= YEAR_MAX;
+
+    if (distinct <= 2 || column->distinct > NN_CLASSES_MAX || are_years)
+        return false;
+    if (nn_hints_is_code_name(column->name))
+        return 2 * distinct <= present;
+    /* A sample of rows meets most of a large table's codes only once. */
+    const bool is_exact = fmaxf(survey->high, -survey->low) < HINTS_ROUNDED_MIN;
+    if (is_exact && CODE_ROWS * distinct <= present && CODE_ROWS * survey->distinct > survey->count)
+        draw_groups(survey, column, idx);
+    return has_recurring_codes(survey) && has_no_order(survey, pivot);
+}
+
+static bool is_sorted(const struct frame *frame, size_t idx)
+{
+    bool rises = false, falls = false;
+
+    for (size_t row = 1; row < frame->rows && !(rises && falls); row++) {
+        rises |= cell_at(frame, row, idx) > cell_at(frame, row - 1, idx);
+        falls |= cell_at(frame, row, idx) < cell_at(frame, row - 1, idx);
+    }
+    return rises != falls;
+}
+
+/* A serial number in a file that is sorted by its answers predicts them, but only in that file. */
+static void find_leak(const struct survey *survey, struct nn_column *out, size_t idx)
+{
+    const size_t changes = count_changes(survey);
+
+    if (survey->count < ROWS_MIN || 10 * survey->distinct < 9 * survey->count ||
+        survey->frame->width <= 2 || survey->answer == NAMES_NONE)
+        return;
+    if (survey->has_classes) {
+        out->hints.is_leak = 4 * changes < survey->changes && is_sorted(survey->frame, idx);
+        out->hints.separates_classes = changes < survey->classes && 4 * changes < survey->changes;
+    } else {
+        out->hints.is_leak = !out->hints.counts_time && is_sorted(survey->frame, idx) &&
+                             is_sorted(survey->frame, survey->answer);
+    }
+}
+
+static bool has_trend(const struct survey *survey)
+{
+    double mean_value = 0, mean_answer = 0, values = 0, answers = 0, products = 0;
+
+    for (size_t i = 0; i < survey->count; i++) {
+        mean_value += (double)survey->pairs[i].value / (double)survey->count;
+        mean_answer += (double)survey->pairs[i].answer / (double)survey->count;
+    }
+    for (size_t i = 0; i < survey->count; i++) {
+        const double value = (double)survey->pairs[i].value - mean_value;
+        const double answer = (double)survey->pairs[i].answer - mean_answer;
+
+        values += value * value;
+        answers += answer * answer;
+        products += value * answer;
+    }
+    return products * products > trend_min * values * answers;
+}
+
+/* Doses of 1 to 100 look like row numbers.  If the target follows them, leaving them out would
+ * spoil the model, and so would keeping the row numbers of a sorted file.  The user must decide. */
+static void doubt_identifier(const struct survey *survey, struct nn_column *out)
+{
+    if (!out->hints.may_be_quantity || out->hints.counts_time || survey->has_classes ||
+        survey->count < ROWS_MIN || survey->frame->load->options->csv.is_unchecked)
+        return;
+    if (out->hints.is_leak || has_trend(survey)) {
+        out->is_identifier = false;
+        out->hints.is_leak = true;
+    }
+}
+
+static void describe_numbers(struct survey *survey, struct nn_column *out, size_t idx, float pivot)
+{
+    const bool is_integer_feature = out->kind == NN_COLUMN_INTEGER && !out->is_answer;
+    struct nn_hints *hints = &out->hints;
+
+    find_sentinel(survey, hints, idx);
+    draw_pairs(survey, hints, idx);
+    hints->is_binary = out->kind != NN_COLUMN_REAL && survey->low >= 0 && survey->high <= 1;
+    if (is_integer_feature) {
+        hints->is_date = is_numeric_date(survey, out, idx);
+        hints->counts_time =
+            has_word(out->name, "second\nminute\nhour\nday\nweek\nmonth\nquarter\nyear\ntime\nt\n"
+                                "period\nstep\nage\nseconds\nminutes\nhours\ndays\nweeks\nmonths\n"
+                                "years") &&
+            !has_word(out->name, "id");
+        if (hints->is_date)
+            return;
+        survey->changes = count_changes(survey);
+        sort_pairs(survey);
+        find_leak(survey, out, idx);
+        doubt_identifier(survey, out);
+    }
+    hints->is_skewed = is_skewed(survey, out->is_answer);
+    hints->is_code = is_integer_feature && !out->is_identifier && is_code(survey, out, idx, pivot);
+}
+
+static bool is_same_cell(const struct frame *frame, size_t row, size_t idx, size_t answer)
+{
+    const float own = cell_at(frame, row, idx), other = cell_at(frame, row, answer);
+
+    if (frame->columns[idx].type != COLUMN_TEXT || isnan(own))
+        return own == other;
+    return strcmp(nn_names_at(&frame->columns[idx].values, (size_t)own),
+                  nn_names_at(&frame->columns[answer].values, (size_t)other)) == 0;
+}
+
+static bool is_copy(const struct frame *frame, size_t idx, size_t answer)
+{
+    const struct frame_column *own = &frame->columns[idx], *other = &frame->columns[answer];
+    size_t equal = 0;
+
+    if (own->type != other->type || own->overflowed || other->overflowed)
+        return false;
+    for (size_t row = 0; row < frame->rows; row++) {
+        if (isnan(cell_at(frame, row, answer)))
+            continue;
+        if (!is_same_cell(frame, row, idx, answer))
+            return false;
+        equal++;
+    }
+    return equal >= ROWS_MIN;
+}
+
+static void find_copies(struct nn_profile *profile, const struct frame *frame, size_t answer)
+{
+    for (size_t i = 0; i < profile->count; i++) {
+        struct nn_column *column = &profile->columns[i];
+
+        if (!column->is_answer && column->distinct > 1 && is_copy(frame, i, answer))
+            column->hints.copies_answer = true;
+    }
+}
+
+bool nn_column_has_classes(const struct nn_column *column, uint64_t rows)
+{
+    if (column->kind != NN_COLUMN_INTEGER)
+        return column->kind != NN_COLUMN_REAL;
+    return (column->distinct <= CLASSES_LIKELY && 2 * column->distinct <= rows) ||
+           (column->name && nn_cell_is_in(nn_cell_of(column->name), "label\nlabels\nclass"));
+}
+
+/* Returns the median answer. */
+static float find_answer(struct survey *survey, const struct nn_profile *profile)
+{
+    const enum nn_answers answers = survey->frame->load->source->answers;
+    size_t idx = 0;
+
+    while (idx < profile->count && !profile->columns[idx].is_answer)
+        idx++;
+    if (idx == profile->count)
+        return 0;
+    survey->answer = idx;
+    survey->has_classes = answers == NN_UNLABELLED
+                              ? nn_column_has_classes(&profile->columns[idx], profile->rows)
+                              : answers == NN_LABELS;
+    draw_pairs(survey, &(struct nn_hints){.has_sentinel = false}, idx);
+    sort_pairs(survey);
+    survey->classes = survey->distinct;
+    return survey->count > 0 ? survey->pairs[survey->count / 2].value : 0;
+}
+
+int nn_hints_add(struct nn_profile *profile, const struct frame *frame)
+{
+    struct survey *survey = calloc(1, sizeof *survey);
+    const struct ranges ranges = measure_ranges(frame);
+
+    if (!survey || !ranges.lows) {
+        free(survey);
+        free(ranges.lows);
+        return load_no_memory(frame->load);
+    }
+    survey->frame = frame;
+    survey->ranges = ranges;
+    survey->answer = NAMES_NONE;
+    survey->row_count = frame->rows < SAMPLE_ROWS ? frame->rows : SAMPLE_ROWS;
+    for (size_t i = 0; i < survey->row_count; i++)
+        survey->rows[i] = (size_t)nn_order(0, 0, frame->rows, i);
+    const float pivot = find_answer(survey, profile);
+    for (size_t i = 0; i < profile->count; i++) {
+        struct nn_column *column = &profile->columns[i];
+
+        if (column->kind == NN_COLUMN_EMPTY)
+            continue;
+        if (column->is_answer)
+            find_copies(profile, frame, i);
+        if (frame->columns[i].type == COLUMN_TEXT)
+            describe_text(column, frame, i);
+        else
+            describe_numbers(survey, column, i, pivot);
+    }
+    free(ranges.lows);
+    free(survey);
+    return NN_OK;
+}

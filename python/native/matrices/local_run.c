@@ -1,0 +1,325 @@
+/* SPDX-License-Identifier: MIT */
+#include <python/native/matrices/local_run.h>
+
+#include <blocks/kernel.h>
+#include <cluster/util/clock.h>
+#include <cluster/util/cpu_group.h>
+#include <cluster/util/numbers.h>
+#include <python/native/stack.h>
+#include <python/native/threads.h>
+#include <coordinator/dispatch/block_plan.h>
+#include <coordinator/dispatch/local_task.h>
+#include <coordinator/dispatch/partial_sums.h>
+#include <coordinator/dispatch/search/bound_seeds.h>
+#include <coordinator/dispatch/tile_group.h>
+#include <coordinator/dispatch/tile_records.h>
+#include <lib/src/error.h>
+
+#include <pthread.h>
+#include <sched.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+
+enum {
+    THREAD_COST_MIN = 1 << 23, /* less work does not pay for waking a thread */
+    ROUND_NS = 1000000000,     /* then other calls and processes get their share of the threads */
+    SPARE_STRIPS = 2,
+    HUGE_PAGE_LEN = 2 << 20,
+    HOLDER = 1
+};
+
+static const double short_cost_max = 0x1p32;
+
+static struct budget budget;
+
+/* ---------- forks ---------- */
+
+/* Each task holds it for reading.  A fork waits for them, so no lock of the BLAS is held then. */
+static pthread_rwlock_t tasks_lock;
+
+static void init_tasks_lock(void)
+{
+    pthread_rwlockattr_t attributes;
+
+    pthread_rwlockattr_init(&attributes);
+#ifdef __GLIBC__
+    pthread_rwlockattr_setkind_np(&attributes, PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP);
+#endif
+    pthread_rwlock_init(&tasks_lock, &attributes);
+}
+
+static void hold_tasks(void)
+{
+    pthread_rwlock_wrlock(&tasks_lock);
+}
+
+static void resume_tasks(void)
+{
+    pthread_rwlock_unlock(&tasks_lock);
+}
+
+int gradwire_compute_start_matrices(void)
+{
+    const struct demand demand = {.thread_len = BUDGET_SERVICE_THREAD_LEN, .is_coordinator = true};
+    struct nn_error error;
+    char why[BUDGET_TEXT_MAX];
+
+    if (budget.threads > 0)
+        return 0;
+    const int err = nn_blas_open_private(&error);
+    if (err < 0)
+        return error_set(err == NN_ENOMEM ? GRADWIRE_ENOMEM : GRADWIRE_ESYS, "%s", error.text);
+    budget = kernel_budget_in_library(machine_here(), demand);
+    if (budget.threads == 0) {
+        budget_explain(&budget, why, sizeof why);
+        return error_set(GRADWIRE_ENOMEM, "%s", why);
+    }
+    init_tasks_lock();
+    pthread_atfork(hold_tasks, resume_tasks, init_tasks_lock);
+    return 0;
+}
+
+/* ---------- tasks ---------- */
+
+struct run {
+    struct operation *operation;
+    uint32_t threads;
+    bool is_short;
+    struct local_context *contexts; /* (threads) */
+    struct cpu_group group;
+    uint64_t round_end_ns;
+
+    pthread_mutex_t mutex; /* for the rest, and for the operation's tasks and error */
+    enum local_kind kind;
+    uint64_t taken, count; /* of that kind */
+};
+
+static bool has_tasks(const struct run *run)
+{
+    return run->taken < run->count && !run->operation->error && !run->operation->cancelled;
+}
+
+static bool take_task(struct run *run, struct local_task *task)
+{
+    struct operation *operation = run->operation;
+
+    pthread_mutex_lock(&run->mutex);
+    const bool is_taken = has_tasks(run);
+    *task = (struct local_task){.kind = run->kind, .operation = operation, .idx = run->taken};
+    if (is_taken && run->kind == LOCAL_LARGE) {
+        tasks_take(&operation->tasks, HOLDER, &task->idx);
+        task->further_tiles = tile_group_take(operation, task->idx, run->threads, HOLDER);
+    }
+    run->taken += is_taken ? 1 + task->further_tiles : 0;
+    pthread_mutex_unlock(&run->mutex);
+    return is_taken;
+}
+
+static void work(void *arg, uint32_t part, uint32_t thread)
+{
+    struct run *run = arg;
+    struct local_task task;
+
+    (void)thread;
+    while (take_task(run, &task)) {
+        pthread_rwlock_rdlock(&tasks_lock);
+        local_task_run(&task, &run->contexts[part]);
+        pthread_rwlock_unlock(&tasks_lock);
+        if (task.error) {
+            pthread_mutex_lock(&run->mutex);
+            run->operation->error = task.error;
+            pthread_mutex_unlock(&run->mutex);
+        } else if (task.kind == LOCAL_LARGE) {
+            run->operation->done += 1 + task.further_tiles;
+        }
+        if (!run->is_short && clock_now_ns() >= run->round_end_ns)
+            break;
+    }
+}
+
+static void run_tasks(struct run *run, enum local_kind kind, uint64_t count)
+{
+    run->kind = kind;
+    run->taken = 0;
+    run->count = count;
+    while (has_tasks(run)) {
+        const uint32_t wanted = (uint32_t)min(run->threads, count - run->taken);
+        const uint32_t threads = cpu_group_allows(&run->group, wanted);
+        struct thread_pool *pool = compute_threads_take(threads, !run->is_short);
+
+        cpu_group_use(&run->group, threads);
+        run->round_end_ns = run->is_short ? 0 : clock_now_ns() + ROUND_NS;
+        if (pool)
+            thread_pool_run(pool, threads, work, run);
+        else
+            work(run, 0, 0);
+        compute_threads_return(pool);
+    }
+}
+
+/* ---------- the operation ---------- */
+
+static bool has_io(const struct operation *operation)
+{
+    return operation->io[BLOCK_A].context || operation->io[BLOCK_B].context ||
+           operation->io[BLOCK_C].context;
+}
+
+bool local_run_is_short(const struct operation *operation)
+{
+    return block_cost(&operation->block) < short_cost_max && !has_io(operation);
+}
+
+/* The affinity mask may have shrunk since the start, as it does in the workers of a sweep. */
+static uint32_t count_threads(const struct block *block, uint32_t limit)
+{
+    const double worthwhile = block_cost(block) / THREAD_COST_MIN;
+    uint32_t threads = limit > 0 ? limit : budget.threads;
+    cpu_set_t cpus;
+
+    if (worthwhile < 2)
+        return 1;
+    if (limit == 0 && sched_getaffinity(0, sizeof cpus, &cpus) == 0)
+        threads = min32(threads, (uint32_t)CPU_COUNT(&cpus));
+    if (budget.threads < budget.wanted)
+        threads = min32(threads, budget.threads);
+    return worthwhile < threads ? (uint32_t)worthwhile : threads;
+}
+
+/* A stack of matrices times one matrix is a single product.  Other stacks are folded tile by tile,
+ * which an exact block would prevent.  That too depends only on the shape. */
+static void plan(struct operation *operation, uint32_t threads)
+{
+    struct block *block = &operation->block;
+    const bool stacks_rows = block->broadcast[BLOCK_B] && !block->broadcast[BLOCK_A] &&
+                             !block->transposed[BLOCK_A] && !block->symmetric;
+
+    if (stacks_rows && block->batch * block->m <= INT32_MAX) {
+        block->m *= block->batch;
+        block->batch = 1;
+    }
+    block->exact = block->batch == 1;
+    const bool is_in_file = operation->io[tile_group_large_side(block)].context != NULL;
+    operation->tiling = plan_in_process(block, is_in_file, threads);
+}
+
+static void set_locked(void *mutex, bool is_locked)
+{
+    (is_locked ? pthread_mutex_lock : pthread_mutex_unlock)(mutex);
+}
+
+/* The memory of an earlier call's cache.  Clearing new pages would take a tenth of a product's
+ * time.  The kernel takes these back whenever it needs them. */
+static void *_Atomic spare_cache_memory;
+
+static void *take_cache_memory(size_t len)
+{
+    void *memory = atomic_exchange(&spare_cache_memory, NULL);
+
+    if (memory)
+        return memory;
+    memory = aligned_alloc(HUGE_PAGE_LEN, len);
+    if (memory)
+        madvise(memory, len, MADV_HUGEPAGE);
+    return memory;
+}
+
+static void return_cache_memory(void *memory, size_t len)
+{
+    if (memory && madvise(memory, len, MADV_FREE) == 0)
+        memory = atomic_exchange(&spare_cache_memory, memory);
+    free(memory);
+}
+
+/* Without the cache, each tile reads its panels from the files again. */
+static void run_with_cache(struct run *run)
+{
+    const size_t len = budget.read_cache_len / HUGE_PAGE_LEN * HUGE_PAGE_LEN;
+    void *memory = has_io(run->operation) ? take_cache_memory(len) : NULL;
+    struct read_cache *cache = memory ? calloc(1, sizeof *cache) : NULL;
+
+    if (cache) {
+        cache->memory = memory;
+        cache->len = len;
+        cache->set_locked = set_locked;
+        cache->mutex = &run->mutex;
+    }
+    for (uint32_t i = 0; i < run->threads; i++)
+        run->contexts[i].cache = cache;
+    run_tasks(run, LOCAL_LARGE, run->operation->blocks);
+    for (uint32_t i = 0; i < run->threads; i++)
+        run->contexts[i].cache = NULL;
+    free(cache);
+    return_cache_memory(memory, len);
+}
+
+static void run_tiles(struct run *run)
+{
+    struct operation *operation = run->operation;
+
+    plan(operation, run->threads);
+    if (!tile_records_open(operation) || !bound_seeds_open(operation, run->threads)) {
+        operation->error = operation_no_memory;
+        return;
+    }
+    if (operation->matches.add) {
+        const struct block tile = operation_typical_tile(operation).block;
+
+        run->threads = budget_threads_within(budget.scratch_len, run->threads,
+                                             tile_thread_len(&tile) + operation->needed);
+    }
+    run_tasks(run, LOCAL_SEED, bound_seeds_parts(operation->seeds));
+    run_with_cache(run);
+    if (operation_partials_len(operation) > 0 || operation->matches.finish)
+        run_tasks(run, LOCAL_FINISH, partial_sums_parts(operation));
+}
+
+struct request {
+    struct operation *operation;
+    struct local_threads threads;
+};
+
+static void *run_request(void *arg)
+{
+    const struct request *request = arg;
+    struct operation *operation = request->operation;
+    const struct local_threads threads = request->threads;
+    const uint32_t count = count_threads(&operation->block, threads.limit);
+    struct strip_pool *strips = has_io(operation) ? strip_pool_open(count + SPARE_STRIPS) : NULL;
+    struct run run = {.operation = operation,
+                      .threads = count,
+                      .is_short = local_run_is_short(operation),
+                      .contexts = calloc(count, sizeof *run.contexts),
+                      .mutex = PTHREAD_MUTEX_INITIALIZER};
+
+    operation->is_local = true;
+    if (!run.contexts)
+        operation->error = operation_no_memory;
+    for (uint32_t i = 0; run.contexts && i < count; i++)
+        run.contexts[i].strips = strips;
+    if (!run.is_short && threads.limit == 0)
+        cpu_group_join_number(&run.group, threads.group);
+    run_tasks(&run, LOCAL_HASH, operation->prepare ? 1 : 0);
+    if (!operation->error && !operation->cancelled) {
+        if (operation->revise)
+            operation->revise(operation);
+        run_tiles(&run);
+    }
+    if (operation->cancelled)
+        operation->error = "the request was cancelled";
+    tile_records_close(operation);
+    cpu_group_use(&run.group, 0); /* a forked child may still have the descriptor */
+    cpu_group_leave(&run.group);
+    for (uint32_t i = 0; run.contexts && i < count; i++)
+        local_context_close(&run.contexts[i]);
+    free(run.contexts);
+    strip_pool_free(strips);
+    return NULL;
+}
+
+void local_run(struct operation *operation, struct local_threads threads)
+{
+    if (!compute_with_stack(run_request, &(struct request){operation, threads}))
+        operation->error = operation_no_memory;
+}

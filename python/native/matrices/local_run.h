@@ -1,0 +1,29 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COMPUTE_MATRICES_LOCAL_RUN_H
+#define COMPUTE_MATRICES_LOCAL_RUN_H
+
+/*
+ * Computes one of the dispatcher's operations in this process, with the tasks that the
+ * coordinator's threads would run.  Its tiles round as those of the `matmul` command do (see
+ * plan_in_process), so a result has the command's bits on any number of threads.
+ */
+
+#include <python/native/export.h>
+#include <coordinator/dispatch/operation.h>
+
+/* Loads the BLAS and measures the machine.  It comes first, and may be repeated.  It changes the
+ * environment for a moment, so the caller holds the GIL.  Returns a gradwire_status. */
+COMPUTE_EXPORT int gradwire_compute_start_matrices(void);
+
+struct local_threads {
+    uint32_t limit; /* 0: the process's CPUs */
+    uint32_t group; /* without a limit, a long call divides those with this cpu_group */
+};
+
+/* Whether it is over before a user could want to interrupt it. */
+bool local_run_is_short(const struct operation *operation);
+
+/* Returns when it has finished or is cancelled.  The outcome is in the operation. */
+void local_run(struct operation *operation, struct local_threads threads);
+
+#endif

@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COMPUTE_MATRICES_SHORT_CALLS_H
+#define COMPUTE_MATRICES_SHORT_CALLS_H
+
+/*
+ * Products and means of contiguous floats, for which describing a request in Python would take
+ * longer than the arithmetic.  They give the same bits as the calls of local_service.h.
+ *
+ * false: use those calls instead, because the work is long, an array is not aligned, or there was
+ * a failure for them to explain.  `threads` is the limit of struct local_threads.
+ */
+
+#include <python/native/export.h>
+#include <gradwire/cluster.h>
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct short_product {
+    uint64_t m, n, k;
+    bool f64, transposed[2];
+};
+
+COMPUTE_EXPORT bool gradwire_compute_product(const struct short_product *shape, const void *a,
+                                             const void *b, void *c, uint32_t threads,
+                                             struct gradwire_report *report);
+
+struct short_sum {
+    uint64_t elements, count;
+    const void *const *terms; /* (count) */
+    const double *weights;    /* (count), or NULL for equal ones; it is divided by their sum */
+    bool f64;
+};
+
+COMPUTE_EXPORT bool gradwire_compute_sum(const struct short_sum *sum, void *c, uint32_t threads,
+                                         struct gradwire_report *report);
+
+#endif

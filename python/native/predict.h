@@ -1,0 +1,70 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COMPUTE_PREDICT_H
+#define COMPUTE_PREDICT_H
+
+/*
+ * Predictions in the caller's process, with the loader and the engine of the command
+ * `predict`.  python/gradwire/_loaded_model.py mirrors these declarations.
+ *
+ * Threads may share a model, but the child of a fork must open its own.  The functions that can
+ * fail return an exit code of the command, and then put the reason into `report`.  After success
+ * that holds notes for the user instead, one on each line.  They leave the thread's floating-point
+ * mode as it was.
+ */
+
+#include <python/native/export.h>
+#include <nn/data.h>
+
+enum { COMPUTE_REPORT_MAX = 16 << 10 };
+
+struct compute_model; /* opaque */
+
+struct compute_model_shape {
+    size_t answer_count; /* of a sample: its class, its yes/no labels or its targets */
+    size_t score_count;  /* 0 for regression */
+    bool has_classes;
+};
+
+/* An array or a data frame.  Its memory is borrowed until the samples are freed. */
+struct compute_input {
+    const char *name; /* for messages */
+    const char *head; /* the .npy header of an array, or the text of a frame; see nn_contents */
+    size_t head_len;
+    const void *elements; /* of an array; NULL for a frame */
+    size_t elements_len;
+    struct nn_frame_numbers numbers; /* of a frame */
+    bool checks_values;              /* false overrides data.check_values */
+};
+
+/* The caller zeroes it. */
+struct compute_samples {
+    struct nn_dataset *data;
+    uint64_t count, done;
+    bool is_worth_threads;
+
+    /* If so, the caller then sets these. */
+    uint32_t thread_limit; /* 0: none */
+    uint32_t cpu_group;    /* without a limit, a long call divides the CPUs with this group */
+};
+
+/* Reads a configuration and its weights. */
+COMPUTE_EXPORT int gradwire_compute_model_open(struct compute_model **out, const char *config,
+                                               const char *weights,
+                                               struct compute_model_shape *shape,
+                                               char report[COMPUTE_REPORT_MAX]);
+COMPUTE_EXPORT void gradwire_compute_model_free(struct compute_model *model);
+
+/* Close the samples either way, and before their model. */
+COMPUTE_EXPORT int gradwire_compute_samples_open(struct compute_samples *samples,
+                                                 const struct compute_model *model,
+                                                 const struct compute_input *input,
+                                                 char report[COMPUTE_REPORT_MAX]);
+COMPUTE_EXPORT void gradwire_compute_samples_close(struct compute_samples *samples);
+
+/* Computes further rows of `out`, which is (samples, scores or answers), and advances
+ * samples->done. It returns after a fraction of a second, so that the caller can notice Ctrl-C. */
+COMPUTE_EXPORT int gradwire_compute_predict(struct compute_model *model,
+                                            struct compute_samples *samples, float *out,
+                                            bool wants_scores, char report[COMPUTE_REPORT_MAX]);
+
+#endif
