@@ -27,9 +27,10 @@ enum nn_err {
     NN_OK = 0,
     NN_EINVAL = -1, /* an invalid description or argument, which nn_error names */
     NN_ENOMEM = -2,
-    NN_EIO = -3,     /* a file could not be read or written; nn_error carries errno's text */
-    NN_EFORMAT = -4, /* a file's contents do not match its format */
-    NN_EMISSING = -5 /* the dataset lacks a sample, or a file lacks a key */
+    NN_EIO = -3,      /* a file could not be read or written; nn_error carries errno's text */
+    NN_EFORMAT = -4,  /* a file's contents do not match its format */
+    NN_EMISSING = -5, /* the dataset lacks a sample, or a file lacks a key */
+    NN_EDEVICE = -6   /* a GPU is busy or lost, or has computed other bits than the CPU */
 };
 
 struct nn_error {

@@ -1,0 +1,90 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NN_SRC_GPU_DRIVER_H
+#define NN_SRC_GPU_DRIVER_H
+
+/*
+ * What CUDA and OpenCL have in common: memory, copies, graphs of launches, and waiting.  A device
+ * has one queue, which runs copies and graphs in the order of their calls.
+ *
+ * Calls return 0, NN_ENOMEM or NN_EDEVICE, and describe a failure in device->error.  The failure of
+ * queued work is reported by a later call, at the latest by `wait`.  NN_EDEVICE is final.
+ */
+#include "nn/internal/device.h"
+
+enum {
+    KERNEL_NAME_MAX = 40,
+    KERNEL_JOB_MAX = 256,           /* bytes */
+    KERNEL_SHARED_MAX = 12 * 1024,  /* floats: the 48 KiB that every card gives without asking */
+    KERNEL_GRID_SIDE_MAX = 65535,   /* blocks along y and along z */
+    DEVICE_MARKS = 4
+};
+
+/* One call of a KERNEL of kernels/dialect.h. */
+struct launch {
+    char kernel[KERNEL_NAME_MAX];
+    uint32_t grid[3]; /* blocks; none is 0 */
+    uint32_t threads; /* of a block, as the kernel declares */
+    uint32_t shared_floats;
+    uint32_t job_len;
+    _Alignas(8) unsigned char job[KERNEL_JOB_MAX];
+    const uint32_t *after; /* the earlier launches of its graph that must have ended */
+    uint32_t after_count;
+};
+
+struct device_memory; /* on the device */
+struct device_graph;  /* launches that are ready to run any number of times */
+
+/* Pinned memory of the host, which the device copies without the CPU. */
+struct host_memory {
+    void *bytes; /* 64-byte aligned */
+    void *handle;
+};
+
+struct device_copy {
+    struct device_memory *memory;
+    uint64_t offset; /* bytes */
+    void *host;      /* within a host_memory.  It is in use until a later mark has been waited for */
+    size_t len;
+};
+
+/* A driver's own state begins with this. */
+struct nn_device {
+    const struct driver *driver;
+    char name[NN_DEVICE_NAME_MAX];
+    uint32_t processors;
+    uint64_t memory_len;
+    uint64_t allocation_max; /* bytes of one device_memory */
+    uint64_t used_len;
+    struct nn_error error;
+};
+
+struct driver {
+    int (*count)(uint32_t *count, struct nn_error *error);
+    int (*open)(struct nn_device **out, uint32_t idx, struct nn_error *error);
+    void (*close)(struct nn_device *device);
+    uint64_t (*free_len)(struct nn_device *device);
+
+    /* The contents are undefined.  Releasing waits for the queue, and accepts NULL. */
+    int (*allocate)(struct nn_device *device, uint64_t len, struct device_memory **out);
+    void (*release)(struct nn_device *device, struct device_memory *memory);
+    int (*allocate_host)(struct nn_device *device, size_t len, struct host_memory *out);
+    void (*release_host)(struct nn_device *device, struct host_memory *memory);
+
+    /* Loads the kernels that are new to the device.  Every launch gets `memory`. */
+    int (*record)(struct nn_device *device, struct device_memory *memory,
+                  const struct launch *launches, uint32_t count, struct device_graph **out);
+    void (*release_graph)(struct nn_device *device, struct device_graph *graph);
+
+    /* These only add to the queue. */
+    int (*upload)(struct nn_device *device, const struct device_copy *copy);
+    int (*download)(struct nn_device *device, const struct device_copy *copy);
+    int (*play)(struct nn_device *device, struct device_graph *graph);
+    int (*mark)(struct nn_device *device, uint32_t mark); /* below DEVICE_MARKS */
+
+    /* Returns when the queue has passed the place where that mark was last set. */
+    int (*wait)(struct nn_device *device, uint32_t mark);
+};
+
+extern const struct driver driver_cuda, driver_opencl;
+
+#endif
