@@ -278,6 +278,8 @@ if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|amd64|AMD64")
   endforeach()
 endif()
 
+include(cmake/gpu.cmake)
+
 # For others: find_package(nn), pkg-config nn.  `cmake --install build --component nn` is this alone.
 include(CMakePackageConfigHelpers)
 set(NN_CONFIG_DIR ${CMAKE_INSTALL_LIBDIR}/cmake/nn)

@@ -64,8 +64,8 @@ struct nn_executor_config {
 struct nn_executor;
 
 /* Takes all the memory that it will need, and leaves some for other programs.  NN_EINVAL: the model
- * needs the CPU, as "math": "bf16" does.  NN_ENOMEM: not even one leaf fits.  NN_EDEVICE.  All later
- * calls can fail with the last two, and then leave their outputs undefined. */
+ * needs the CPU, as "math": "bf16" does.  NN_ENOMEM: not even one leaf fits.  NN_EDEVICE.  All
+ * later calls can fail with the last two, and then leave their outputs undefined. */
 int nn_executor_open(struct nn_executor **out, struct nn_device *device,
                      const struct nn_executor_config *config, struct nn_error *error);
 void nn_executor_free(struct nn_executor *executor);

@@ -13,9 +13,9 @@
 
 enum {
     KERNEL_NAME_MAX = 40,
-    KERNEL_JOB_MAX = 256,           /* bytes */
-    KERNEL_SHARED_MAX = 12 * 1024,  /* floats: the 48 KiB that every card gives without asking */
-    KERNEL_GRID_SIDE_MAX = 65535,   /* blocks along y and along z */
+    KERNEL_JOB_MAX = 256,          /* bytes */
+    KERNEL_SHARED_MAX = 12 * 1024, /* floats: the 48 KiB that every card gives without asking */
+    KERNEL_GRID_SIDE_MAX = 65535,  /* blocks along y and along z */
     DEVICE_MARKS = 4
 };
 
@@ -43,7 +43,7 @@ struct host_memory {
 struct device_copy {
     struct device_memory *memory;
     uint64_t offset; /* bytes */
-    void *host;      /* within a host_memory.  It is in use until a later mark has been waited for */
+    void *host; /* within a host_memory.  It is in use until a later mark has been waited for */
     size_t len;
 };
 

@@ -6,7 +6,7 @@
 #include "dialect.h"
 
 /* A loop that is unrolled, so that the arrays which it indexes stay in registers. */
-#define EACH(i, count)                                                                             \
+#define UNROLLED(i, count)                                                                         \
     UNROLL                                                                                         \
     for (uint32_t i = 0; i < (count); i++)
 
@@ -104,7 +104,7 @@ INLINE float sum_of_lanes(SHARED const float *lanes)
 {
     float four[4];
 
-    EACH (i, 4)
+    UNROLLED (i, 4)
         four[i] = (lanes[i] + lanes[i + 8]) + (lanes[i + 4] + lanes[i + 12]);
     return (four[0] + four[2]) + (four[1] + four[3]);
 }

@@ -1,0 +1,3 @@
+# SPDX-License-Identifier: MIT
+#
+# Every back end against the scalar reference.

@@ -1,0 +1,3 @@
+# SPDX-License-Identifier: MIT
+#
+# The stand-in for the CUDA driver, and the tests of the drivers.
