@@ -163,6 +163,11 @@ add_library(nn STATIC
   src/base/sort.c
   src/cpu/packed.c
   src/model/plan.c
+  src/model/orders.c
+  src/cpu/arena.c
+  src/cpu/cost.c
+  src/cpu/shortcuts.c
+  src/cpu/ops/op.c
   src/cpu/ops/pointwise.c
   src/cpu/ops/pool.c
   src/blas/product.c

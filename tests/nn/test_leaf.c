@@ -6,6 +6,7 @@
 #include "nn/nn.h"
 
 #include "nn/src/base/cpu.h"
+#include "nn/src/cpu/arena.h"
 #include "nn/src/model/model.h"
 #include "suite.h"
 
@@ -325,7 +326,7 @@ START_TEST(leaf__inference_scratch_gives_the_same_outputs)
 
     nn_thread_init();
     ck_assert_int_eq(nn_model_open(&model, large, strlen(large), NULL), 0);
-    plan_inference_layout(&layout, &model->plan, COUNT);
+    arena_lay_out_inference(&layout, &model->plan, COUNT);
     ck_assert_uint_gt(layout.floats, 4 << 20);
     ck_assert_uint_lt(layout.floats * sizeof(float),
                       nn_model_cost(model, COUNT, false).arena_bytes);
@@ -364,12 +365,12 @@ START_TEST(plan__shortcuts_share_one_gated_gradient)
     struct layout layout;
 
     ck_assert_int_eq(nn_model_open(&network, residual, strlen(residual), NULL), 0);
-    plan_layout(&layout, &network->plan, 8);
+    arena_lay_out(&layout, &network->plan, 8);
     ck_assert_uint_eq(network->plan.count, 6); /* five convolutions and the dense layer */
     ck_assert_uint_eq(layout.dy[0], layout.dy[2]);
     ck_assert_uint_eq(layout.dy[2], layout.dy[4]);
-    ck_assert(network->plan.steps[2].dy_is_gated);
-    ck_assert(!network->plan.steps[4].dy_is_gated); /* a dense layer cannot do it */
+    ck_assert(layout.shortcuts[2].dy_is_gated);
+    ck_assert(!layout.shortcuts[4].dy_is_gated); /* a dense layer cannot do it */
     nn_model_free(network);
 }
 END_TEST
@@ -384,13 +385,13 @@ START_TEST(plan__joins_copy_no_gradient)
     struct layout layout;
 
     ck_assert_int_eq(nn_model_open(&network, joins, strlen(joins), NULL), 0);
-    plan_layout(&layout, &network->plan, 8);
+    arena_lay_out(&layout, &network->plan, 8);
     ck_assert_uint_eq(layout.dy[0], layout.dy[2]);
     ck_assert_uint_eq(layout.dy[1], layout.dy[2]);
-    ck_assert(!network->plan.steps[4].hands_on_dy[1]); /* it would start within a cache line */
+    ck_assert(!layout.shortcuts[4].hands_on_dy[1]); /* it would start within a cache line */
     ck_assert_uint_eq(layout.dy[5], layout.dy[7]);
     ck_assert_uint_eq(layout.dy[6], layout.dy[7]);
-    ck_assert_uint_eq(network->plan.steps[5].dy_skip, 16);
+    ck_assert_uint_eq(layout.shortcuts[5].dy_skip, 16);
     nn_model_free(network);
 }
 END_TEST
@@ -410,7 +411,7 @@ START_TEST(plan__an_add_copies_a_gradient_that_would_change_too_soon)
     struct layout layout;
 
     ck_assert_int_eq(nn_model_open(&network, joins, strlen(joins), NULL), 0);
-    plan_layout(&layout, &network->plan, 8);
+    arena_lay_out(&layout, &network->plan, 8);
     ck_assert_uint_ne(layout.dy[0], layout.dy[1]);
     ck_assert_uint_ne(layout.dy[2], layout.dy[3]);
     nn_model_free(network);

@@ -59,14 +59,15 @@ static bool is_large(const struct plan_step *step, size_t samples)
 {
     const struct node *node = step->node;
 
-    return step->op == &op_dense && node->layer.units * shape_size(node->in) >= LARGE_WEIGHTS &&
+    return step->node->layer.kind == NN_DENSE &&
+           node->layer.units * shape_size(node->in) >= LARGE_WEIGHTS &&
            dense_factors_are_smaller(node, samples);
 }
 
 /* A group gives a step one input, and no workspace. */
 static bool can_run(const struct plan_step *step)
 {
-    const struct op *op = step->op;
+    const struct op *op = op_of(step->node);
     const bool has_window = op == &op_conv || op == &op_max_pool || op == &op_avg_pool;
 
     return !has_window && step->tail.last_pool == NULL && step->input[1] == NODE_NONE;
@@ -90,7 +91,7 @@ bool nn_group_suits(const struct nn_model *model, size_t samples_max)
 
 static bool has_factors(const struct plan_step *step, size_t samples)
 {
-    return step->op == &op_dense && !step->node->frozen &&
+    return step->node->layer.kind == NN_DENSE && !step->node->frozen &&
            dense_factors_are_smaller(step->node, samples);
 }
 
@@ -109,7 +110,7 @@ static void lay_out(struct offsets *out, const struct plan *plan, size_t samples
     out->floats = 0;
     for (uint32_t i = 0; i < plan->count; i++) {
         const struct plan_step *step = &plan->steps[i];
-        const struct op *op = step->op;
+        const struct op *op = op_of(step->node);
         const size_t floats = shape_size(step->out) * samples;
         const bool owns_dy = step->trains && !has_factors(step, samples);
 
@@ -268,7 +269,7 @@ static bool backward_step(const struct nn_group *group, size_t leaf, size_t idx)
         return true;
     }
     if (!node_is_trained(&node))
-        return step->op->backward(&pass);
+        return op_of(step->node)->backward(&pass);
     const struct packed_tensor *to = packed_weight(group->packed[leaf], &node);
     float *bias = node.layer.no_bias ? NULL : to[1].floats;
 
@@ -287,7 +288,7 @@ static bool backward_step(const struct nn_group *group, size_t leaf, size_t idx)
     node.at = places_from(node.at, node.at.weight);
     pass.node = &node;
     pass.grad = to->floats;
-    return step->op->backward(&pass);
+    return op_of(step->node)->backward(&pass);
 }
 
 static void run_leaf(const struct stage *stage, size_t leaf)
@@ -298,7 +299,7 @@ static void run_leaf(const struct stage *stage, size_t leaf)
     for (size_t i = stage->forward.first; i < stage->forward.end; i++) {
         const struct op_pass pass = pass_of(group, leaf, i);
 
-        plan->steps[i].op->forward(&pass);
+        op_of(pass.node)->forward(&pass);
     }
     if (stage->is_forward && stage->forward.end < plan->count) {
         prepare_product(group, leaf, stage->forward.end, DENSE_OUTPUT);

@@ -3,6 +3,7 @@
  * One leaf, forward and backward, as the plan says.  A scratch belongs to one thread; all its
  * memory is taken when it is opened.
  */
+#include "arena.h"
 #include "kernels/kernels.h"
 #include "kernels/tiles.h"
 #include "ops/dense.h"
@@ -52,7 +53,7 @@ struct nn_scratch {
 static void lay_out_inference(struct nn_scratch *scratch)
 {
     for (;; scratch->samples_max /= 2) {
-        plan_inference_layout(&scratch->layout, &scratch->model->plan, scratch->samples_max);
+        arena_lay_out_inference(&scratch->layout, &scratch->model->plan, scratch->samples_max);
         if (scratch->layout.floats <= INFERENCE_FLOATS ||
             scratch->samples_max / 2 < SLICE_SAMPLES_MIN)
             return;
@@ -75,9 +76,9 @@ static int open_scratch(struct nn_scratch **out, const struct nn_model *model, s
     if (infers_only)
         lay_out_inference(scratch);
     else
-        plan_layout(&scratch->layout, &model->plan, samples_max);
+        arena_lay_out(&scratch->layout, &model->plan, samples_max);
     scratch->arena =
-        nn_floats(scratch->layout.floats + plan_workspace(&model->plan, scratch->samples_max));
+        nn_floats(scratch->layout.floats + arena_workspace(&model->plan, scratch->samples_max));
     if (model->plan.fuses_last)
         scratch->outputs = nn_floats((model->outputs + 2 * PARTIAL_SUMS) * samples_max);
     if (scratch->arena == NULL || (model->plan.fuses_last && scratch->outputs == NULL) ||
@@ -118,7 +119,7 @@ int nn_pool_open(struct nn_pool **out, const struct nn_model *model, size_t samp
     if (pool == NULL)
         return NN_ENOMEM;
     pool->config = *config;
-    pool->workspace_size = plan_workspace(&model->plan, samples_max);
+    pool->workspace_size = arena_workspace(&model->plan, samples_max);
     pool->workspaces = nn_floats(config->threads * pool->workspace_size);
     if (pool->workspaces == NULL) {
         free(pool);
@@ -137,7 +138,7 @@ void nn_pool_free(struct nn_pool *pool)
 
 void nn_scratch_use_pool(struct nn_scratch *scratch, const struct nn_pool *pool)
 {
-    assert(pool->workspace_size >= plan_workspace(&scratch->model->plan, scratch->samples_max));
+    assert(pool->workspace_size >= arena_workspace(&scratch->model->plan, scratch->samples_max));
     scratch->pool = pool;
 }
 
@@ -169,12 +170,12 @@ static const float *output_of(const struct nn_scratch *scratch, const struct nn_
 static float *dy_of(const struct nn_scratch *scratch, size_t step, size_t count)
 {
     return scratch->arena + scratch->layout.dy[step] +
-           scratch->model->plan.steps[step].dy_skip * count;
+           scratch->layout.shortcuts[step].dy_skip * count;
 }
 
 static uint8_t *signs_of(const struct nn_scratch *scratch, size_t step)
 {
-    if (scratch->infers_only || !scratch->model->plan.steps[step].keeps_signs)
+    if (scratch->infers_only || !scratch->layout.shortcuts[step].keeps_signs)
         return NULL;
     return (uint8_t *)(scratch->arena + scratch->layout.signs[step]);
 }
@@ -207,7 +208,7 @@ static const float *forward_step(struct nn_scratch *scratch, const float *weight
 
     /* A frozen step that the backward pass does not reach need not keep anything for it. */
     pass.training = training && (step->trains || !step->node->frozen);
-    step->op->forward(&pass);
+    op_of(step->node)->forward(&pass);
     return pass.y;
 }
 
@@ -291,6 +292,7 @@ static struct op_pass backward_pass_of(const struct nn_scratch *scratch, const f
                                        const struct nn_batch *batch, uint32_t idx)
 {
     const struct layout *layout = &scratch->layout;
+    const struct shortcuts *shortcuts = &layout->shortcuts[idx];
     const struct plan_step *step = &scratch->model->plan.steps[idx];
     struct op_pass pass = pass_of(scratch, weights, batch, idx);
 
@@ -298,17 +300,17 @@ static struct op_pass backward_pass_of(const struct nn_scratch *scratch, const f
     pass.scratch = scratch->arena + layout->backward[idx];
     pass.dy = dy_of(scratch, idx, pass.count);
     for (int k = 0; k < 2; k++) {
-        if (step->hands_on_dy[k])
-            pass.dx[k] = pass.dy + plan_dy_part(step, k) * pass.count;
+        if (shortcuts->hands_on_dy[k])
+            pass.dx[k] = pass.dy + shortcuts_dy_part(step, k) * pass.count;
         else if (step->adds_dx[k])
             pass.dx[k] = scratch->arena + layout->sum[k][idx];
         else if (step->needs_dx[k])
             pass.dx[k] = dy_of(scratch, (size_t)step->input[k], pass.count);
     }
-    pass.dy_is_gated = step->dy_is_gated;
-    if (step->gates_dx)
+    pass.dy_is_gated = shortcuts->dy_is_gated;
+    if (shortcuts->gates_dx)
         pass.x_signs = signs_of(scratch, (size_t)step->input[0]);
-    if (step->fuses_sum)
+    if (shortcuts->fuses_sum)
         pass.dx_total = dy_of(scratch, (size_t)step->input[0], pass.count);
     return pass;
 }
@@ -330,7 +332,7 @@ static void accumulate_dx(struct nn_scratch *scratch, const struct op_pass *pass
 {
     const struct plan_step *steps = scratch->model->plan.steps, *step = &steps[idx];
 
-    for (int k = step->fuses_sum ? 1 : 0; k < 2; k++) {
+    for (int k = scratch->layout.shortcuts[idx].fuses_sum ? 1 : 0; k < 2; k++) {
         if (!step->adds_dx[k])
             continue;
         const size_t count = shape_size(steps[step->input[k]].out) * pass->count;
@@ -344,7 +346,7 @@ static bool backward_step(struct nn_scratch *scratch, struct op_pass pass, float
                           uint32_t idx)
 {
     pass.grad = grad;
-    const bool finite = scratch->model->plan.steps[idx].op->backward(&pass);
+    const bool finite = op_of(pass.node)->backward(&pass);
 
     accumulate_dx(scratch, &pass, idx);
     return finite;

@@ -215,26 +215,3 @@ struct nn_layer_report nn_model_layer(const struct nn_model *model, uint32_t idx
         report.step = (uint32_t)model->plan.made_by[idx];
     return report;
 }
-
-struct nn_cost nn_model_cost(const struct nn_model *model, size_t samples, bool unfused)
-{
-    struct plan plan;
-    struct layout layout;
-
-    plan_steps(&plan, &model->graph, !unfused);
-    plan_layout(&layout, &plan, samples);
-    struct traffic traffic = plan_traffic(&plan, samples);
-    /* Per leaf, the forward pass reads the weights and the backward pass writes their gradient.
-     * It reads them again where the gradient of the input is needed. */
-    for (uint32_t s = 0; s < plan.count; s++) {
-        const struct plan_step *step = &plan.steps[s];
-        const size_t weights =
-            nn_model_layer(model->whole ? model->whole : model, step->node->idx).parameters;
-
-        traffic.forward += weights;
-        traffic.backward += (step->node->frozen ? 0 : weights) + (step->needs_dx[0] ? weights : 0);
-    }
-    return (struct nn_cost){.arena_bytes = layout.floats * sizeof(float),
-                            .forward_bytes = traffic.forward * sizeof(float),
-                            .backward_bytes = traffic.backward * sizeof(float)};
-}

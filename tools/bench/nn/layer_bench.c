@@ -13,6 +13,7 @@
 #define _POSIX_C_SOURCE 200809L
 
 #include "nn/parallel.h"
+#include "nn/src/cpu/arena.h"
 #include "nn/src/cpu/inference/pass.h"
 #include "nn/src/cpu/ops/loss.h"
 
@@ -79,7 +80,7 @@ static struct op_pass pass_of(const struct nn_model *model, size_t idx, size_t s
 {
     static struct nn_batch batch;
     const struct plan_step *step = &model->plan.steps[idx];
-    const struct op *op = step->op;
+    const struct op *op = op_of(step->node);
     const size_t in = shape_size(step->node->in) * samples, out = shape_size(step->out) * samples;
     const bool joins = step->input[1] != NODE_NONE;
     struct op_pass pass = {
@@ -93,21 +94,23 @@ static struct op_pass pass_of(const struct nn_model *model, size_t idx, size_t s
         .y = filled(out),
         .keep = filled(op->keep ? op->keep(step->node, &step->tail, samples) : 0),
         .scratch = filled(op->scratch ? op->scratch(step->node, &step->tail, samples) : 0),
-        .workspace = filled(plan_workspace(&model->plan, samples)),
+        .workspace = filled(arena_workspace(&model->plan, samples)),
         .grad = filled(model->parameters),
         .dy = filled(out),
         .dx = {filled(in), joins ? filled(in) : NULL}};
+    struct shortcuts shortcuts[GRAPH_NODES_MAX];
 
+    shortcuts_find(shortcuts, &model->plan);
     for (int k = 0; k < 2; k++) {
-        if (step->hands_on_dy[k])
-            pass.dx[k] = pass.dy + plan_dy_part(step, k) * samples;
+        if (shortcuts[idx].hands_on_dy[k])
+            pass.dx[k] = pass.dy + shortcuts_dy_part(step, k) * samples;
     }
     return pass;
 }
 
 static void time_rounds(const struct nn_model *model, size_t samples, bool optimizes)
 {
-    const struct op *op = model->plan.steps[0].op;
+    const struct op *op = op_of(model->plan.steps[0].node);
     const struct op_pass pass = pass_of(model, 0, samples);
     float *weights = filled(model->parameters), *state = filled(2 * model->parameters);
 
@@ -171,7 +174,8 @@ static void time_calls(const struct call *call, void (*fn)(const struct call *))
 static void time_op(const struct nn_model *model, size_t samples, bool trains)
 {
     const size_t idx = model->plan.count - 2;
-    struct call call = {.op = model->plan.steps[idx].op, .pass.op = pass_of(model, idx, samples)};
+    struct call call = {.op = op_of(model->plan.steps[idx].node),
+                        .pass.op = pass_of(model, idx, samples)};
 
     call.pass.op.training = trains;
     time_calls(&call, call_op);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "batches.h"
 
+#include "../arena.h"
 #include "../kernels/tiles.h"
 #include "plan.h"
 
@@ -18,7 +19,7 @@ static bool is_small(const struct nn_model *model)
 {
     struct layout layout;
 
-    plan_inference_layout(&layout, &model->plan, BATCH_UNIT);
+    arena_lay_out_inference(&layout, &model->plan, BATCH_UNIT);
     return layout.floats <= ARENA_FLOATS_MAX && model->inputs * BATCH_UNIT <= ARENA_FLOATS_MAX;
 }
 
@@ -45,10 +46,10 @@ size_t infer_batches_bytes(const struct infer_batches *batches, size_t threads)
 
     if (!batches->is_suited)
         return 0;
-    plan_inference_layout(&layout, &model->plan, BATCH_MAX);
+    arena_lay_out_inference(&layout, &model->plan, BATCH_MAX);
     /* nn_infer may hold a second copy of the inputs, and holds up to three of the outputs. */
     const size_t values = (2 * model->inputs + 3 * model->outputs) * BATCH_MAX;
-    const size_t workspaces = (threads + 1) * plan_workspace(&model->plan, BATCH_MAX);
+    const size_t workspaces = (threads + 1) * arena_workspace(&model->plan, BATCH_MAX);
 
     return (size_min(layout.floats, ARENA_FLOATS_MAX) + values + workspaces) * sizeof(float);
 }

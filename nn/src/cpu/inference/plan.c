@@ -269,7 +269,7 @@ static void add_op(struct builder *b, const struct node *node)
 {
     const enum nn_kind kind = node->layer.kind;
     const struct node *last = node;
-    struct infer_step step = {.method = INFER_OP, .node = node, .op = plan_op(kind)};
+    struct infer_step step = {.method = INFER_OP, .node = node, .op = op_of(node)};
 
     for (int k = 0; k < 2; k++) {
         step.x[k] =

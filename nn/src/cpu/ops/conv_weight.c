@@ -38,11 +38,9 @@ static bool is_pointwise(const struct node *node)
     return node->layer.kernel[0] == 1 && node->layer.kernel[1] == 1 && !node_has_stride(node);
 }
 
-/* The rows of dy for the order of the sum.  To an unpooled 1 x 1 convolution an image is one row.
- */
 static size_t runs_of(const struct op_pass *pass)
 {
-    return is_pointwise(pass->node) && pass->tail.pool == NULL ? 1 : pass->node->out.height;
+    return conv_sum_rows(pass->node, pass->tail.pool);
 }
 
 static size_t positions_of(struct nn_shape shape, size_t count)

@@ -87,7 +87,7 @@ void dense_output_range(const struct op_pass *pass, struct range part, const flo
     job.next_x = next_x;
     if (pass->training && rounded_applies(pass->node)) {
         rounded_rows(&job, 1);
-    } else if (pass->count > 1) {
+    } else if (!dense_sums_in_lanes(pass->count)) {
         tiles_best()->rows(&job);
     } else {
         tiles_best()->dots(&(struct dots){.rows = job.rows,

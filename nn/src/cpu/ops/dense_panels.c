@@ -227,7 +227,7 @@ static void store_sums(const struct task *task, const float *sums)
         sparse_best()->transpose(
             &(struct copy){to, pass->count, sums, job->panel, pass->count, width});
         sums += pass->count * job->panel;
-        if (is_output && pass->count == 1) /* a single sample is summed in another order */
+        if (is_output && dense_sums_in_lanes(pass->count))
             dense_output_range(pass, task->values, NULL);
         else if (is_output)
             tail_forward(&pass->tail, to, width * pass->count);

@@ -405,7 +405,7 @@ static struct layer_norm layer_norm_of(const struct op_pass *pass)
                                .y = pass->y,
                                .dy = pass->dy,
                                .dx = pass->dx[0],
-                               .has_partial_sums = op_has_partial_sums(node),
+                               .has_partial_sums = has_partial_sums(node),
                                .sums = pass->scratch};
 }
 

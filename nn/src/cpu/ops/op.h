@@ -13,16 +13,8 @@
  * An op is a pure function of what the pass points to.  Its bits depend on the count of samples,
  * never on addresses, threads or what ran before.
  */
-#include "../../model/graph.h"
-
-/* The layers that the plan has fused with a node, in the order in which they run.  Any may be NULL.
- * A max pool commutes with an activation, which never falls, so it can always come first. */
-struct tail {
-    const struct node *pool, *norm; /* after a convolution */
-    const struct node *activation;
-    const struct node *add, *add_activation; /* after a batch norm; the other operand is x[1] */
-    const struct node *last_pool;            /* any max pool, after a batch norm without an add */
-};
+#include "../../model/orders.h"
+#include "../../model/plan.h"
 
 struct op_pass {
     const struct node *node;
@@ -74,9 +66,11 @@ struct op {
     bool (*backward)(const struct op_pass *pass);
 };
 
-/* By enum nn_kind; NN_FLATTEN has none: the plan leaves it out. */
 extern const struct op op_dense, op_conv, op_max_pool, op_avg_pool, op_pointwise, op_curved,
     op_softmax, op_dropout, op_batch_norm, op_layer_norm, op_normalize, op_add, op_concat;
+
+/* NULL for a flatten, which the plan leaves out. */
+const struct op *op_of(const struct node *node);
 
 /* y = activation(x), for a node that is one; y may be x. */
 void op_activate(const struct node *node, float *y, const float *x, size_t count);
@@ -85,26 +79,11 @@ void op_activate(const struct node *node, float *y, const float *x, size_t count
 void tail_forward(const struct tail *tail, float *y, size_t count);
 void tail_backward(const struct tail *tail, const float *y, float *dy, size_t count);
 
-/* May the node round differently from release 0.8.0? */
-static inline bool op_is_fast(const struct node *node)
-{
-    return node->fast_math && !node->math_0_8;
-}
-
-/* LANES of kernels/lanes.h.  With fewer values, adding up the parts costs more than they save. */
-enum { PARTIAL_SUMS = 16, PARTIAL_SUMS_VALUES_MIN = 128 };
-
-/* Does the forward pass of a softmax or a layer norm add up a sample in PARTIAL_SUMS parts? */
-static inline bool op_has_partial_sums(const struct node *node)
-{
-    return op_is_fast(node) && shape_size(node->in) >= PARTIAL_SUMS_VALUES_MIN;
-}
-
-/* The scratch of those two: two sums for each sample. */
+/* The scratch of a softmax or a layer norm: two sums for each sample. */
 static inline size_t op_sums_scratch(const struct node *node, const struct tail *tail, size_t count)
 {
     (void)tail;
-    return 2 * count * (op_has_partial_sums(node) ? PARTIAL_SUMS : 1);
+    return 2 * count * (has_partial_sums(node) ? PARTIAL_SUMS : 1);
 }
 
 /* Are dy and x of a dense or conv node so small that its gradient must be finite? */

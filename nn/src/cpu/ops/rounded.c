@@ -6,23 +6,13 @@
 #include "rounded.h"
 
 #include "../kernels/sparse.h"
-#include "winograd.h"
 
 enum {
-    UNITS_MIN = 16, /* of a group.  Fewer use a value of x too rarely to repay its rounding */
     BLOCK_ROWS = 240,
     BLOCK_COLS = 4 * ROUNDED_PANEL,
     BLOCK_WORDS = 128,
     A_ROW = BLOCK_WORDS + 16 /* an odd number of cache lines */
 };
-
-bool rounded_applies(const struct node *node)
-{
-    const struct nn_layer *l = &node->layer;
-
-    return node->bf16_math &&
-           (l->kind == NN_DENSE || (l->units / l->groups >= UNITS_MIN && !winograd_applies(node)));
-}
 
 static size_t block_terms_max(void)
 {

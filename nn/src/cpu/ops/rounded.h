@@ -11,9 +11,6 @@
 
 enum { ROUNDED_PANEL = 64 }; /* columns of x that are multiplied at once */
 
-/* Does training round the operands of this dense or conv node?  Evaluation never does. */
-bool rounded_applies(const struct node *node);
-
 /* As `rows` in tiles.h, for jobs that differ only in their columns: x, y and the strides of these.
  * They have terms and no a_at, a_row or a_term is 1, and runs follow each other in y. */
 void rounded_rows(const struct rows *jobs, size_t count);

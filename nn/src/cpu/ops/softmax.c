@@ -17,7 +17,7 @@ static struct outputs outputs_of(const struct op_pass *pass, const float *from, 
 
 static void forward(const struct op_pass *pass)
 {
-    if (op_has_partial_sums(pass->node)) {
+    if (has_partial_sums(pass->node)) {
         losses_best()->fast_softmax(pass->y, pass->x[0], shape_size(pass->node->out), pass->count,
                                     pass->scratch);
         return;

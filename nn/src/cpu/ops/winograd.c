@@ -7,37 +7,9 @@
 #include "split.h"
 
 enum {
-    CHANNELS_MIN = 16, /* below this or SIDE_MIN, the transforms cost more than they save */
-    SIDE_MIN = 3,
-    /* A single image must repay reading or transforming the kernels: it needs as many pixels as
-     * TILES_MIN tiles that are filled this well, and VALUES_MIN pixels times channels. */
-    TILE_PIXELS_MIN = 9,
-    TILES_MIN = 4,
-    VALUES_MIN = 2048,
     STORED_KERNELS_MAX = 96 * 96, /* their points stay in the second-level cache */
     BLOCK_CHANNELS = 48
 };
-
-bool winograd_applies(const struct node *node)
-{
-    const struct nn_layer *l = &node->layer;
-
-    return node->fast_math && l->kind == NN_CONV && l->kernel[0] == 3 && l->kernel[1] == 3 &&
-           !node_has_stride(node) && l->groups == 1 &&
-           size_min(node->in.channels, l->units) >= CHANNELS_MIN &&
-           size_min(node->out.height, node->out.width) >= SIDE_MIN;
-}
-
-bool winograd_predicts(const struct node *node)
-{
-    const struct tiling image = winograd_tiling(node, NULL, 1);
-    const size_t pixels = image.outputs[0] * image.outputs[1];
-    const bool fills_tiles =
-        pixels >= TILE_PIXELS_MIN * size_max(winograd_columns(&image), TILES_MIN);
-    const bool is_large = pixels * size_min(node->in.channels, node->layer.units) >= VALUES_MIN;
-
-    return winograd_applies(node) && (node->math_0_8 || (fills_tiles && is_large));
-}
 
 bool winograd_pools(const struct tail *tail)
 {
@@ -47,11 +19,9 @@ bool winograd_pools(const struct tail *tail)
 
 struct tiling winograd_tiling(const struct node *node, const struct node *pool, size_t count)
 {
-    if (pool == NULL)
-        return (struct tiling){{node->out.height, node->out.width}, count};
-    return (struct tiling){{(size_t)pool->out.height * pool->layer.kernel[0],
-                            (size_t)pool->out.width * pool->layer.kernel[1]},
-                           count};
+    const struct nn_shape outputs = winograd_outputs(node, pool);
+
+    return (struct tiling){{outputs.height, outputs.width}, count};
 }
 
 size_t winograd_columns(const struct tiling *tiling)

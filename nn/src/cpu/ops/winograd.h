@@ -14,13 +14,6 @@
 #include "../kernels/transforms.h"
 #include "conv.h"
 
-/* Does training use the algorithm for this node? */
-bool winograd_applies(const struct node *node);
-
-/* Do evaluation and inference use it too?  A prediction must not depend on the size of its batch,
- * so they do only where it pays for a single image. */
-bool winograd_predicts(const struct node *node);
-
 /* Does winograd_output do the tail's pool itself? */
 bool winograd_pools(const struct tail *tail);
 
@@ -40,7 +33,7 @@ struct conv_memory winograd_weight_gradient_memory(const struct node *node, size
 
 /* ---------- shared by the passes ---------- */
 
-/* Covers the outputs that the pool reads, or all if that is NULL. */
+/* Covers winograd_outputs. */
 struct tiling winograd_tiling(const struct node *node, const struct node *pool, size_t count);
 
 size_t winograd_columns(const struct tiling *tiling);
