@@ -6,6 +6,7 @@
 #include <nn/blas.h>
 #include <node/federated/offers.h>
 #include <node/train/data.h>
+#include <train/device_choice.h>
 
 /* What a node inside the coordinator's process borrows instead of loading it. */
 struct engine_loan {
@@ -20,9 +21,11 @@ struct node_config {
     struct data_store *store;  /* borrowed; outlives the worker */
     struct engine_loan loan;   /* inside the coordinator's process: its model and samples */
     uint64_t memory;           /* for matrix operands and results; 0: by the machine's size */
-    struct nn_device *device;  /* borrowed; NULL: the CPU */
+    struct nn_device *device;  /* for matrix products; borrowed; NULL: the CPU */
     struct operand_disk *disk; /* borrowed; NULL: matrix operands only come from the network */
     struct offers *offers;     /* borrowed; NULL: the node has no private data */
+
+    struct device_choice device_choice; /* for training */
 };
 
 /* The configuration that a job's `init` has received. */
