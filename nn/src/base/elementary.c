@@ -3,54 +3,15 @@
  * takes all its arguments through one term at a time. */
 #include "elementary.h"
 
-#include <math.h>
-#include <stdint.h>
-#include <string.h>
+#include "../formulas/logarithm.h"
 
-enum { MANTISSA_BITS = 52, EXPONENT_BIAS = 1023, CIRCLE_TERMS = 9 };
+enum { CIRCLE_TERMS = 9 };
 
 static const double quarter_turn = 0x1.921fb54442d18p+0; /* pi / 2 */
 
-/* x = 2^e m with m near 1, and log m = 2 artanh s = 2 (s + s^3 / 3 + s^5 / 5 ...). */
-static inline void logs(const double *x, double *out, size_t count)
-{
-    static const double halves[] = {1.0, 0.5}; /* a branch would be unpredictable */
-    double s[ELEMENTARY_BATCH], squared[ELEMENTARY_BATCH], sum[ELEMENTARY_BATCH];
-
-    for (size_t i = 0; i < count; i++) {
-        uint64_t bits;
-        double m;
-
-        memcpy(&bits, &x[i], sizeof bits);
-        const int exponent = (int)(bits >> MANTISSA_BITS) - EXPONENT_BIAS;
-
-        bits &= ((uint64_t)1 << MANTISSA_BITS) - 1;
-        bits |= (uint64_t)EXPONENT_BIAS << MANTISSA_BITS;
-        memcpy(&m, &bits, sizeof m);
-        out[i] = (double)(exponent + (m > elementary_root2)) * elementary_ln2;
-        m *= halves[m > elementary_root2];
-        s[i] = (m - 1.0) / (m + 1.0);
-        squared[i] = s[i] * s[i];
-        sum[i] = 0.0;
-    }
-    for (int term = ELEMENTARY_LOG_TERMS; term >= 1; term--) {
-        for (size_t i = 0; i < count; i++)
-            sum[i] = (sum[i] + 1.0 / (2 * term + 1)) * squared[i];
-    }
-    for (size_t i = 0; i < count; i++)
-        out[i] += 2.0 * s[i] + 2.0 * s[i] * sum[i];
-}
-
 double elementary_log(double x)
 {
-    double result;
-
-    if (!(x < (double)INFINITY))
-        return x;
-    if (x <= 0.0)
-        return -(double)INFINITY;
-    logs(&x, &result, 1);
-    return result;
+    return logarithm(x);
 }
 
 /* The nearest quarter turn, and Taylor's series of what is left, at most pi / 4. */
@@ -89,7 +50,22 @@ void elementary_sincos(double turns, double *sine, double *cosine)
 
 void elementary_log_batch(const double *x, double *out)
 {
-    logs(x, out, ELEMENTARY_BATCH);
+    double s[ELEMENTARY_BATCH], squared[ELEMENTARY_BATCH], sum[ELEMENTARY_BATCH];
+
+    for (size_t i = 0; i < ELEMENTARY_BATCH; i++) {
+        const struct log_parts parts = log_parts_of(x[i]);
+
+        out[i] = parts.whole;
+        s[i] = parts.s;
+        squared[i] = s[i] * s[i];
+        sum[i] = 0.0;
+    }
+    for (int term = LOG_TERMS; term >= 1; term--) {
+        for (size_t i = 0; i < ELEMENTARY_BATCH; i++)
+            sum[i] = log_add_term(sum[i], squared[i], term);
+    }
+    for (size_t i = 0; i < ELEMENTARY_BATCH; i++)
+        out[i] = log_from_sum((struct log_parts){out[i], s[i]}, sum[i]);
 }
 
 void elementary_sincos_batch(const double *turns, double *sine, double *cosine)

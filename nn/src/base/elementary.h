@@ -7,11 +7,6 @@
  * units in the last place; for losses and initial weights.
  */
 
-/* The constants of the logarithm, which kernels/losses.c also computes in vectors. */
-enum { ELEMENTARY_LOG_TERMS = 12 };
-static const double elementary_ln2 = 0x1.62e42fefa39efp-1;
-static const double elementary_root2 = 0x1.6a09e667f3bcdp+0;
-
 /* Natural logarithm; NaN and +infinity come back, 0 and below give -infinity. */
 double elementary_log(double x);
 

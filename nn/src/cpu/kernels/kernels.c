@@ -5,7 +5,9 @@
  */
 #include "kernels.h"
 
-#include "approx.h"
+#include "lanes.h"
+
+#include "../../formulas/activations.h"
 
 #define NAME_OF(x)   #x
 #define STRING_OF(x) NAME_OF(x)
@@ -42,107 +44,7 @@ INLINE void map(struct operands o, size_t count, map_fn *fn)
 
 /* ---------- activations ---------- */
 
-/* A NaN stays one in all of them: it must reach the loss and be seen. */
-
-HOT void relu(vec x[WAYS], float value)
-{
-    (void)value;
-    EACH_WAY x[k] = vec_max(vec_all(0.0f), x[k]);
-}
-
-HOT void relu_slope(vec dy[WAYS], const vec y[WAYS], float value)
-{
-    (void)value;
-    EACH_WAY dy[k] = vec_select(y[k] > 0.0f, dy[k], vec_all(0.0f));
-}
-
-HOT void leaky_relu(vec x[WAYS], float value)
-{
-    EACH_WAY x[k] = vec_select(x[k] < 0.0f, value * x[k], x[k]);
-}
-
-HOT void leaky_relu_slope(vec dy[WAYS], const vec y[WAYS], float value)
-{
-    EACH_WAY dy[k] = vec_select(y[k] > 0.0f, dy[k], value * dy[k]);
-}
-
-HOT void sigmoid(vec x[WAYS], float value)
-{
-    approx_sigmoid(x);
-    EACH_WAY x[k] *= value;
-}
-
-HOT void sigmoid_slope(vec dy[WAYS], const vec y[WAYS], float value)
-{
-    EACH_WAY dy[k] *= y[k] * (1.0f - y[k] * (1.0f / value));
-}
-
-HOT void scaled_tanh(vec x[WAYS], float value)
-{
-    approx_tanh(x);
-    EACH_WAY x[k] *= value;
-}
-
-HOT void scaled_tanh_slope(vec dy[WAYS], const vec y[WAYS], float value)
-{
-    EACH_WAY dy[k] *= value - y[k] * (y[k] * (1.0f / value));
-}
-
-/* y = x sigmoid(g) with g = x for silu, and for gelu (tanh form) 2 sqrt(2 / pi) (x + 0.044715 x^3).
- */
-INLINE vec gelu_gate(vec x)
-{
-    return x * (1.5957691f + 0.07135481f * (x * x));
-}
-
-INLINE void gate(vec out[WAYS], const vec x[WAYS], bool is_gelu)
-{
-    EACH_WAY out[k] = is_gelu ? gelu_gate(x[k]) : x[k];
-    approx_sigmoid(out);
-}
-
-INLINE void gated(vec x[WAYS], bool is_gelu)
-{
-    vec s[WAYS];
-
-    gate(s, x, is_gelu);
-    EACH_WAY x[k] *= s[k];
-}
-
-INLINE void gated_slope(vec dy[WAYS], const vec x[WAYS], bool is_gelu)
-{
-    vec s[WAYS], by_x[WAYS];
-
-    gate(s, x, is_gelu);
-    EACH_WAY by_x[k] = is_gelu ? 1.5957691f + 0.21406444f * (x[k] * x[k]) : vec_all(1.0f);
-    EACH_WAY dy[k] *= s[k] + x[k] * (s[k] * (1.0f - s[k])) * by_x[k];
-}
-
-HOT void gelu(vec x[WAYS], float value)
-{
-    (void)value;
-    gated(x, true);
-}
-
-HOT void gelu_slope(vec dy[WAYS], const vec x[WAYS], float value)
-{
-    (void)value;
-    gated_slope(dy, x, true);
-}
-
-HOT void silu(vec x[WAYS], float value)
-{
-    (void)value;
-    gated(x, false);
-}
-
-HOT void silu_slope(vec dy[WAYS], const vec x[WAYS], float value)
-{
-    (void)value;
-    gated_slope(dy, x, false);
-}
-
-#define ACTIVATION(name)                                                                           \
+#define FORWARD(name)                                                                              \
     HOT void name##_alone(vec x[WAYS], const vec unused[WAYS], float value)                        \
     {                                                                                              \
         (void)unused;                                                                              \
@@ -151,7 +53,10 @@ HOT void silu_slope(vec dy[WAYS], const vec x[WAYS], float value)
     static void name##_forward(float *y, const float *x, float value, size_t count)                \
     {                                                                                              \
         map((struct operands){y, x, x, value}, count, name##_alone);                               \
-    }                                                                                              \
+    }
+
+#define ACTIVATION(name)                                                                           \
+    FORWARD(name)                                                                                  \
     static void name##_backward(float *dx, const float *dy, const float *by, float value,          \
                                 size_t count)                                                      \
     {                                                                                              \
@@ -164,23 +69,10 @@ ACTIVATION(sigmoid)
 ACTIVATION(scaled_tanh)
 ACTIVATION(gelu)
 ACTIVATION(silu)
-
-#define FAST_ACTIVATION(name, formula)                                                             \
-    HOT void fast_##name(vec x[WAYS], const vec unused[WAYS], float value)                         \
-    {                                                                                              \
-        (void)unused;                                                                              \
-        (void)value;                                                                               \
-        EACH_WAY x[k] = (formula);                                                                 \
-    }                                                                                              \
-    static void fast_##name##_forward(float *y, const float *x, float value, size_t count)         \
-    {                                                                                              \
-        map((struct operands){y, x, x, value}, count, fast_##name);                                \
-    }
-
-FAST_ACTIVATION(sigmoid, fused_sigmoid(vec_all(value), x[k]))
-FAST_ACTIVATION(tanh, fused_tanh(x[k]) * value)
-FAST_ACTIVATION(gelu, fused_sigmoid(x[k], gelu_gate(x[k])))
-FAST_ACTIVATION(silu, fused_sigmoid(x[k], x[k]))
+FORWARD(fast_sigmoid)
+FORWARD(fast_tanh)
+FORWARD(fast_gelu)
+FORWARD(fast_silu)
 
 /* ---------- others ---------- */
 

@@ -6,10 +6,11 @@
  * A `vec` is one register of VEC floats: AVX-512, AVX2, NEON, SSE2, or the compiler's generic
  * vectors.  Its elements never meet and vec_fma rounds once, so the width changes no bit.  A sum
  * along a vector always has LANES partial sums, held in PARTS registers.
+ *
+ * Included before a header of formulas/, it gives that header its vocabulary.
  */
-#include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
+#include "../../formulas/language.h"
+
 #include <string.h>
 
 #if defined(__AVX__)
@@ -20,21 +21,7 @@
 #include <arm_neon.h>
 #endif
 
-#define INLINE static inline __attribute__((always_inline))
-
-/* Inlined for speed alone.  With sanitizers each copy would be slow to compile. */
-#ifdef GRADWIRE_SANITIZED
-#define HOT static __attribute__((noinline, unused))
-#else
-#define HOT INLINE
-#endif
-
-/* Arrays stay in registers only if the loops over them are unrolled early. */
-#ifdef __clang__
-#define UNROLL _Pragma("clang loop unroll(full)")
-#else
-#define UNROLL _Pragma("GCC unroll 16")
-#endif
+#define VEC_IS_WIDE
 
 /* Hides how a value was computed, so that the compiler keeps it in one register as written. */
 #define OPAQUE(value) __asm__("" : "+r"(value))
@@ -78,6 +65,30 @@ INLINE void vec_store(float *to, vec value)
 INLINE vec vec_select(vec_mask mask, vec yes, vec no)
 {
     return (vec)((mask & (vec_mask)yes) | (~mask & (vec_mask)no));
+}
+
+INLINE vec_words vec_bits(vec value)
+{
+    return (vec_words)value;
+}
+
+INLINE vec vec_of_bits(vec_words bits)
+{
+    return (vec)bits;
+}
+
+/* Half as many as a vec has floats. */
+typedef double doubles __attribute__((vector_size(sizeof(vec))));
+typedef int64_t doubles_mask __attribute__((vector_size(sizeof(vec))));
+
+INLINE doubles doubles_select(doubles_mask mask, doubles yes, doubles no)
+{
+    return (doubles)((mask & (doubles_mask)yes) | (~mask & (doubles_mask)no));
+}
+
+INLINE doubles doubles_all(double value)
+{
+    return value - (doubles){0};
 }
 
 /* vec_load_first and vec_store_first touch `count` floats, 0 to VEC.  The rest loads as 0. */
@@ -257,6 +268,12 @@ INLINE vec vec_min(vec a, vec b)
 #endif
 }
 
+/* 0 for a negative value; -0 and NaN stay. */
+INLINE vec vec_rectify(vec value)
+{
+    return vec_max(vec_all(0.0f), value);
+}
+
 /* `yes` where the value is a NaN or above the best. */
 INLINE vec vec_select_larger(vec value, vec best, vec yes, vec no)
 {
@@ -294,6 +311,15 @@ INLINE vec_words vec_multiply_high(vec_words a, uint32_t b)
         a[i] = (uint32_t)((uint64_t)a[i] * b >> 32);
     return a;
 #endif
+}
+
+struct wide_product {
+    vec_words high, low;
+};
+
+INLINE struct wide_product vec_multiply_wide(vec_words a, uint32_t b)
+{
+    return (struct wide_product){vec_multiply_high(a, b), a * b};
 }
 
 INLINE vec vec_sqrt(vec value)

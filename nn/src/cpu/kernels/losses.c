@@ -3,9 +3,11 @@
 #include "losses.h"
 
 #include "../../base/elementary.h"
-#include "approx.h"
 #include "columns.h"
 #include "kernels.h"
+
+#include "../../formulas/approx.h"
+#include "../../formulas/loss_terms.h"
 
 enum { CHUNK_FLOATS = 2048 }; /* stay in the first-level cache from pass to pass */
 
@@ -153,9 +155,6 @@ static size_t count_sides(const struct job *job)
 
 /* ---------- doubles ---------- */
 
-typedef double doubles __attribute__((vector_size(sizeof(vec))));
-typedef int64_t doubles_mask __attribute__((vector_size(sizeof(vec))));
-
 enum { HALF = VEC / 2 };
 
 /* The elements of a vec, as doubles. */
@@ -169,16 +168,6 @@ INLINE doubles half_of(vec value, size_t half)
     const union wide wide = {__builtin_convertvector(value, __typeof__(wide.all))};
 
     return wide.half[half];
-}
-
-INLINE doubles doubles_select(doubles_mask mask, doubles yes, doubles no)
-{
-    return (doubles)((mask & (doubles_mask)yes) | (~mask & (doubles_mask)no));
-}
-
-INLINE doubles doubles_all(double value)
-{
-    return value - (doubles){0};
 }
 
 /* As struct total. */
@@ -311,49 +300,6 @@ static void cross_entropy(const struct job *job, double *losses)
 
 /* ---------- means ---------- */
 
-/* The other losses look at one output z and its target t at a time. */
-struct term {
-    doubles loss, slope;
-};
-
-INLINE struct term square(doubles z, doubles t)
-{
-    return (struct term){(z - t) * (z - t), 2.0 * (z - t)};
-}
-
-INLINE struct term huber(doubles z, doubles t, double value)
-{
-    const double bend = value == 0.0 ? 1.0 : value;
-    const doubles distance = doubles_select(z < t, t - z, z - t);
-    const doubles outer_slope = doubles_select(z < t, doubles_all(-bend), doubles_all(bend));
-
-    return (struct term){
-        doubles_select(distance <= bend, 0.5 * distance * distance, bend * (distance - 0.5 * bend)),
-        doubles_select(distance <= bend, z - t, outer_slope)};
-}
-
-/* The bits of elementary_log, for x from 1 to 2. */
-INLINE doubles log_near_1(doubles x)
-{
-    const doubles_mask is_halved = x > elementary_root2;
-    const doubles m = doubles_select(is_halved, 0.5 * x, x), s = (m - 1.0) / (m + 1.0);
-    doubles sum = {0};
-
-    UNROLL
-    for (int term = ELEMENTARY_LOG_TERMS; term >= 1; term--)
-        sum = (sum + 1.0 / (2 * term + 1)) * (s * s);
-    return doubles_select(is_halved, doubles_all(elementary_ln2), doubles_all(0.0)) +
-           (2.0 * s + 2.0 * s * sum);
-}
-
-/* log(1 + exp z) - t z.  `small` is exp(-|z|), which does not overflow. */
-INLINE struct term binary(doubles z, doubles t, doubles small)
-{
-    return (struct term){doubles_select(z < 0.0, doubles_all(0.0), z) - t * z +
-                             log_near_1(1.0 + small),
-                         doubles_select(z < 0.0, small, doubles_all(1.0)) / (1.0 + small) - t};
-}
-
 INLINE void add_terms(const struct job *job, struct strip s, enum nn_loss_kind kind)
 {
     const vec_mask labels = classes_of_samples(s, job->samples->labels);
@@ -369,10 +315,11 @@ INLINE void add_terms(const struct job *job, struct strip s, enum nn_loss_kind k
         UNROLL
         for (size_t k = 0; k < 2; k++) {
             const doubles z = half_of(output, k), t = half_of(target, k);
-            struct term term = kind == NN_MSE ? square(z, t) : huber(z, t, job->loss.value);
+            struct loss_term term =
+                kind == NN_MSE ? squared_term(z, t) : huber_term(z, t, job->loss.value);
 
             if (kind == NN_BCE)
-                term = binary(z, t, half_of(strip_load(s, job->o.result, row), k));
+                term = binary_term(z, t, half_of(strip_load(s, job->o.result, row), k));
             wide_add_half(s, &sums, term.loss, k);
             slopes.half[k] = term.slope * (s.is_lone ? doubles_all(share.lone) : share.half[k]);
         }

@@ -5,36 +5,17 @@
  */
 #include "masks.h"
 
-#include "../../base/philox.h"
 #include "lanes.h"
 
-enum { WORDS = 4, WAYS = 2 /* calls side by side, because each round waits for the last */ };
+#include "../../formulas/philox.h"
+
+enum { WORDS = PHILOX_WORDS, WAYS = 2 /* calls side by side */ };
 
 /* Up to a vector of samples. */
 struct lanes {
     size_t first, samples, quads;
     vec_words key[2], offset; /* the latter in quads, from the first of the vector */
 };
-
-HOT void philox(const vec_words key[2], vec_words (*counters)[WORDS], size_t ways)
-{
-    vec_words low = key[0], high = key[1];
-
-    for (int round = 0; round < PHILOX_ROUNDS; round++) {
-        UNROLL
-        for (size_t k = 0; k < ways; k++) {
-            vec_words *c = counters[k];
-            const vec_words c0 = c[0], c2 = c[2];
-
-            c[0] = vec_multiply_high(c2, philox_multiplier[1]) ^ c[1] ^ low;
-            c[1] = c2 * philox_multiplier[1];
-            c[2] = vec_multiply_high(c0, philox_multiplier[0]) ^ c[3] ^ high;
-            c[3] = c0 * philox_multiplier[0];
-        }
-        low += philox_weyl[0];
-        high += philox_weyl[1];
-    }
-}
 
 INLINE vec_words all_words(uint64_t word)
 {
@@ -57,7 +38,7 @@ static struct lanes lanes_from(const struct draw *job, size_t first)
             lanes.offset[k] = (uint32_t)q;
         }
     }
-    philox(seed, &counter, 1);
+    philox_rounds(seed, &counter, 1);
     lanes.key[0] = counter[0];
     lanes.key[1] = counter[1];
     return lanes;
@@ -107,7 +88,7 @@ static void draw(const struct draw *given)
                 counters[k][0] = lanes.offset + all_words((i + k * step) / WORDS);
                 counters[k][2] = all_words(job.layer);
             }
-            philox(lanes.key, counters, WAYS);
+            philox_rounds(lanes.key, counters, WAYS);
             UNROLL
             for (size_t k = 0; k < WAYS; k++)
                 store_quads(&job, &lanes, i + k * step, counters[k]);

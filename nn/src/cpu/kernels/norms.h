@@ -6,14 +6,7 @@
  * The loops of the norms, compiled once for each instruction set.  A sum along a row has the order
  * of `struct dots`, and a sum down a sample's column goes value after value, except with fast math.
  */
-#include <math.h>
-#include <stdbool.h>
-#include <stddef.h>
-
-static inline float inverse_deviation(double variance)
-{
-    return (float)(1.0 / sqrt(variance + 1e-5)); /* as PyTorch has it, in both norms */
-}
+#include "../../formulas/deviation.h"
 
 /* A batch norm takes several channels at once, since a dense layer's are only a few floats long. */
 enum { CHANNELS_MAX = 16 };

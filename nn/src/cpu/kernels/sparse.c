@@ -33,8 +33,6 @@ enum { TILE_ROWS = 2, TILE_WIDE = 2 };
 
 static_assert(SPARSE_COLS_MAX % COLS == 0, "callers size their tiles by the widest panel");
 
-typedef uint32_t vec_bits __attribute__((vector_size(sizeof(vec))));
-
 INLINE vec_mask least_of(vec_mask a, vec_mask b)
 {
 #if defined(__AVX512F__)
@@ -301,13 +299,13 @@ static size_t mark_rows(const struct marks *shared)
 }
 
 /* Half a mask for each column of a vector, from row `first` on. */
-INLINE vec_bits half_masks(const struct marks *job, size_t first, size_t col)
+INLINE vec_words half_masks(const struct marks *job, size_t first, size_t col)
 {
     const size_t count = vec_count(job->cols, col);
-    vec_bits masks = {0};
+    vec_words masks = {0};
 
     for (size_t i = size_min(first + HALF_TERMS, job->rows); i > first; i--)
-        masks = masks + masks - (vec_bits)is_nonzero(job->a + (i - 1) * job->cols + col, count);
+        masks = masks + masks - (vec_words)is_nonzero(job->a + (i - 1) * job->cols + col, count);
     return masks;
 }
 
@@ -318,8 +316,8 @@ static size_t mark_columns(const struct marks *job)
 
     for (size_t first = 0; first < job->rows; first += SPARSE_TERMS) {
         for (size_t col = 0; col < job->cols; col += VEC) {
-            const vec_bits low = half_masks(job, first, col);
-            const vec_bits high = half_masks(job, first + HALF_TERMS, col);
+            const vec_words low = half_masks(job, first, col);
+            const vec_words high = half_masks(job, first + HALF_TERMS, col);
 
             for (size_t j = 0; j < vec_count(job->cols, col); j++) {
                 *to = (uint64_t)high[j] << HALF_TERMS | low[j];

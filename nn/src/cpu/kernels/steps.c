@@ -7,6 +7,16 @@
 
 #include "lanes.h"
 
+#include "../../formulas/update.h"
+
+#include <assert.h>
+
+static_assert((int)NN_SGD == (int)STEP_SGD && (int)NN_MOMENTUM == (int)STEP_MOMENTUM, "one order");
+static_assert((int)NN_ADAM == (int)STEP_ADAM && (int)NN_NESTEROV == (int)STEP_NESTEROV,
+              "one order");
+static_assert((int)NN_ADAMW == (int)STEP_ADAMW && (int)NN_RMSPROP == (int)STEP_RMSPROP,
+              "one order");
+
 #define NAME_OF(x)   #x
 #define STRING_OF(x) NAME_OF(x)
 
@@ -14,7 +24,7 @@
 enum { DOT_LANES = 8, CHAINS = STEPS_DOT_SUMS / DOT_LANES };
 
 typedef float floats __attribute__((vector_size(DOT_LANES * sizeof(float))));
-typedef double doubles __attribute__((vector_size(DOT_LANES * sizeof(double))));
+typedef double dot_sums __attribute__((vector_size(DOT_LANES * sizeof(double))));
 
 enum { PREFETCH_FLOATS = 256 };
 
@@ -25,45 +35,27 @@ INLINE vec load_ahead(const float *from, size_t count)
     return count == VEC ? vec_load(from) : vec_load_first(from, count);
 }
 
-/* state = factor state + term */
-HOT vec accumulate(float *state, float factor, vec term, size_t count)
-{
-    const vec next = factor * load_ahead(state, count) + term;
-
-    vec_store_first(state, next, count);
-    return next;
-}
-
 /* Updates up to a vector of parameters from i on, and returns their weights. */
 HOT vec update_vector(enum nn_optim_kind kind, const struct step *s, const struct step_vectors *v,
                       size_t i, size_t count)
 {
     const vec w = load_ahead(v->weights + i, count);
-    const vec g = load_ahead(v->gradient + i, count) * s->scale + s->decay * w;
-    vec change;
+    const vec gradient = load_ahead(v->gradient + i, count);
+    struct parameter p = {.weight = w};
 
-    if (kind == NN_ADAM || kind == NN_ADAMW) {
-        /* AdamW shrinks weights by subtraction: a factor near 1 would be rounded too much.  The
-         * corrections of both moments are in `rate` and `epsilon`, which saves a division. */
-        const vec mean = accumulate(v->first + i, s->beta1, s->rest1 * g, count);
-        const vec square = accumulate(v->second + i, s->beta2, s->rest2 * (g * g), count);
-
-        change = s->shrink * w + s->rate * mean / (vec_sqrt(square) + s->epsilon);
-    } else if (kind == NN_RMSPROP) {
-        const vec square = accumulate(v->first + i, s->beta2, s->rest2 * (g * g), count);
-
-        change = s->rate * g / (vec_sqrt(square) + s->epsilon);
-    } else if (kind == NN_SGD) {
-        change = s->rate * g;
-    } else {
-        const vec velocity = accumulate(v->first + i, s->momentum, g, count);
-
-        change = s->rate * (kind == NN_NESTEROV ? g + s->momentum * velocity : velocity);
-    }
+    if (step_has_first(kind))
+        p.first = load_ahead(v->first + i, count);
+    if (step_has_second(kind))
+        p.second = load_ahead(v->second + i, count);
+    p = update_parameter(kind, s, p, gradient);
+    if (step_has_first(kind))
+        vec_store_first(v->first + i, p.first, count);
+    if (step_has_second(kind))
+        vec_store_first(v->second + i, p.second, count);
     if (v->old != NULL)
         vec_store_first(v->old + i, w, count);
-    vec_store_first(v->weights + i, w - change, count);
-    return w - change;
+    vec_store_first(v->weights + i, p.weight, count);
+    return p.weight;
 }
 
 static bool update(enum nn_optim_kind kind, const struct step *step, struct step_vectors vectors,
@@ -85,18 +77,18 @@ static bool update(enum nn_optim_kind kind, const struct step *step, struct step
     return finite;
 }
 
-static inline void add_products(doubles *sums, const float *x, const float *y)
+static inline void add_products(dot_sums *sums, const float *x, const float *y)
 {
     floats left, right;
 
     memcpy(&left, x, sizeof left);
     memcpy(&right, y, sizeof right);
-    *sums += __builtin_convertvector(left, doubles) * __builtin_convertvector(right, doubles);
+    *sums += __builtin_convertvector(left, dot_sums) * __builtin_convertvector(right, dot_sums);
 }
 
 static double dot(const float *x, const float *y, size_t count)
 {
-    doubles sums[CHAINS] = {{0}};
+    dot_sums sums[CHAINS] = {{0}};
     size_t i = 0;
 
     for (; i + CHAINS * DOT_LANES <= count; i += CHAINS * DOT_LANES)

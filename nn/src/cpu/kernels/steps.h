@@ -9,21 +9,10 @@
  * Compiled once for each instruction set, like kernels.c and with the same promise: the same IEEE
  * operations in the same order for every element, so the same bits (tests/nn/test_steps.c).
  */
+#include "../../formulas/step.h"
 #include "nn/nn.h"
 
 enum { STEPS_KINDS = NN_RMSPROP + 1 };
-
-/* What is the same for all parameters of one step, already rounded to float. */
-struct step {
-    float scale;  /* of the gradient: 1 / samples, less when it is clipped */
-    float decay;  /* this much of a weight is added to its gradient */
-    float shrink; /* this much of a weight is taken from it */
-    float rate;
-    float momentum;
-    float beta1, rest1; /* rest1 = 1 - beta1, before rounding */
-    float beta2, rest2;
-    float epsilon;
-};
 
 struct step_vectors {
     float *weights;

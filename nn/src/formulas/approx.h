@@ -1,58 +1,58 @@
 /* SPDX-License-Identifier: MIT */
-#ifndef NN_SRC_APPROX_H
-#define NN_SRC_APPROX_H
+#ifndef NN_SRC_FORMULAS_APPROX_H
+#define NN_SRC_FORMULAS_APPROX_H
 
 /*
  * exp, sigmoid and tanh, in place.  Within 2 units in the last place (tests/nn/test_kernels.c);
  * results below the smallest normal number are 0, so the floating-point mode does not matter.
  *
  * Each is a long chain of operations that wait for each other, so WAYS vectors go through it side
- * by side.
+ * by side.  A single value is an array of one.
  */
-#include "lanes.h"
+#include "scalar.h"
 
-enum { WAYS = VEC == 16 ? 8 : 4 };
+enum { WAYS = VEC == 1 ? 1 : (VEC == 16 ? 8 : 4) };
 
 #define EACH_WAY                                                                                   \
     UNROLL                                                                                         \
     for (size_t k = 0; k < WAYS; k++)
 
 /* Adding 1.5 * 2^23 rounds to a whole number and leaves it in the low bits. */
-static const float round_magic = 12582912.0f;
+CONSTANT float round_magic = 12582912.0f;
 
 /* value 2^n, for a whole number n from -126 to 128. */
 INLINE vec times_power_of_2(vec value, vec n)
 {
-#if defined(__AVX512F__)
+#if defined(VEC_IS_WIDE) && defined(__AVX512F__)
     return _mm512_scalef_ps(value, n);
 #else
     /* In two factors: n = 128 does not fit in one. */
-    const vec_words whole = (vec_words)(n + round_magic) - (vec_words)vec_all(round_magic);
-    const vec_words half = (vec_words)((vec_mask)whole >> 1);
+    const vec_words whole = vec_bits(n + round_magic) - vec_bits(vec_all(round_magic));
+    const vec_words part = (vec_words)((vec_mask)whole >> 1);
 
-    return value * (vec)((half + 127) << 23) * (vec)((whole - half + 127) << 23);
+    return value * vec_of_bits((part + 127) << 23) * vec_of_bits((whole - part + 127) << 23);
 #endif
 }
 
-/* Horner's rule, from the highest power on. */
-INLINE void polynomial(vec out[WAYS], const vec x[WAYS], const float *factors, size_t count)
+INLINE vec vec_magnitude(vec x)
 {
-    EACH_WAY out[k] = vec_all(factors[0]);
-    UNROLL
-    for (size_t i = 1; i < count; i++)
-        EACH_WAY out[k] = out[k] * x[k] + factors[i];
+    return vec_of_bits(vec_bits(x) & 0x7fffffffu);
+}
+
+INLINE vec with_sign_of(vec magnitude, vec x)
+{
+    return vec_of_bits(vec_bits(magnitude) | (vec_bits(x) & 0x80000000u));
 }
 
 /*
  * e^x = 2^n e^r with n = round(x / ln 2), |r| <= ln 2 / 2, for x from -87.4 to 89.  ln 2 is
  * subtracted in two parts, the first short enough for n times it to be exact.  The polynomial was
- * fitted to (e^r - 1 - r) / r^2 on that interval.
+ * fitted to (e^r - 1 - r) / r^2 on that interval.  Factors begin with the highest power.
  */
-static const float exp_factors[] = {0.00019908877f, 0.0013934534f, 0.008333284f,
-                                    0.041666456f,   0.16666667f,   0.5f};
-static const float log2_e = 1.44269504088896341f, ln2_high = 0x1.62e4p-1f,
-                   ln2_low = 0x1.7f7d1cp-20f;
-static const float exp_normal_min = -87.3365f; /* lower powers are subnormal */
+CONSTANT float exp_factors[] = {0.00019908877f, 0.0013934534f, 0.008333284f,
+                                0.041666456f,   0.16666667f,   0.5f};
+CONSTANT float log2_e = 1.44269504088896341f, ln2_high = 0x1.62e4p-1f, ln2_low = 0x1.7f7d1cp-20f;
+CONSTANT float exp_normal_min = -87.3365f; /* lower powers are subnormal */
 
 enum { EXP_FACTORS = sizeof exp_factors / sizeof *exp_factors };
 
@@ -62,7 +62,10 @@ INLINE void exp_in_range(vec x[WAYS])
 
     EACH_WAY n[k] = (x[k] * log2_e + round_magic) - round_magic;
     EACH_WAY r[k] = (x[k] - n[k] * ln2_high) - n[k] * ln2_low;
-    polynomial(p, r, exp_factors, EXP_FACTORS);
+    EACH_WAY p[k] = vec_all(exp_factors[0]);
+    UNROLL
+    for (size_t i = 1; i < EXP_FACTORS; i++)
+        EACH_WAY p[k] = p[k] * r[k] + exp_factors[i];
     EACH_WAY x[k] = times_power_of_2((p[k] * (r[k] * r[k]) + r[k]) + 1.0f, n[k]);
 }
 
@@ -83,20 +86,26 @@ INLINE void approx_sigmoid(vec x[WAYS])
     EACH_WAY x[k] = 1.0f / (1.0f + x[k]);
 }
 
+CONSTANT float tanh_factors[] = {-0.0057170135f, 0.020650556f, -0.05374349f, 0.13331491f,
+                                 -0.33333284f};
+
+enum { TANH_FACTORS = sizeof tanh_factors / sizeof *tanh_factors };
+
 /* Odd: an odd polynomial near zero, where 1 - 2 / (e^2x + 1) would cancel. */
 INLINE void approx_tanh(vec x[WAYS])
 {
-    static const float factors[] = {-0.0057170135f, 0.020650556f, -0.05374349f, 0.13331491f,
-                                    -0.33333284f};
     vec magnitude[WAYS], squared[WAYS], small[WAYS], large[WAYS];
 
-    EACH_WAY magnitude[k] = (vec)((vec_mask)x[k] & INT32_MAX);
+    EACH_WAY magnitude[k] = vec_magnitude(x[k]);
     EACH_WAY large[k] = vec_min(vec_all(20.0f), magnitude[k] + magnitude[k]); /* then it is 1 */
     exp_in_range(large);
     EACH_WAY large[k] = 1.0f - 2.0f / (large[k] + 1.0f);
-    EACH_WAY large[k] = (vec)((vec_mask)large[k] | ((vec_mask)x[k] & INT32_MIN));
+    EACH_WAY large[k] = with_sign_of(large[k], x[k]);
     EACH_WAY squared[k] = x[k] * x[k];
-    polynomial(small, squared, factors, sizeof factors / sizeof *factors);
+    EACH_WAY small[k] = vec_all(tanh_factors[0]);
+    UNROLL
+    for (size_t i = 1; i < TANH_FACTORS; i++)
+        EACH_WAY small[k] = small[k] * squared[k] + tanh_factors[i];
     EACH_WAY small[k] = small[k] * squared[k] * x[k] + x[k];
     EACH_WAY x[k] = vec_select(magnitude[k] < 0.625f, small[k], large[k]);
 }
@@ -146,12 +155,12 @@ INLINE vec fused_sigmoid(vec factor, vec x)
  * Within 3 units in the last place. */
 INLINE vec fused_tanh(vec x)
 {
-    const vec magnitude = (vec)((vec_mask)x & INT32_MAX);
+    const vec magnitude = vec_magnitude(x);
     const struct power e = fused_power(vec_min(vec_all(20.0f), magnitude + magnitude));
     const vec scale = times_power_of_2(vec_all(1.0f), e.n);
     const vec d = vec_fma(scale, vec_fma(e.p, e.r * e.r, e.r), scale - 1.0f);
 
-    return (vec)((vec_mask)(d / (d + 2.0f)) | ((vec_mask)x & INT32_MIN));
+    return with_sign_of(d / (d + 2.0f), x);
 }
 
 #endif
