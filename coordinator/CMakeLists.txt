@@ -40,7 +40,7 @@ add_library(coordinator_core STATIC
   dispatch/search/bound_seeds.c dispatch/search/seed_io.c dispatch/tile_group.c dispatch/tile_records.c
   dispatch/block_plan.c dispatch/dispatcher.c dispatch/local_task.c dispatch/node_queue.c
   dispatch/panels/operand_cache.c dispatch/operation.c dispatch/overlap.c dispatch/product_check.c dispatch/scheduler.c dispatch/panels/slice_panels.c dispatch/speed.c dispatch/working_memory.c)
-target_link_libraries(coordinator_core PUBLIC train blocks cluster nn PRIVATE gradwire_options m)
+target_link_libraries(coordinator_core PUBLIC train blocks cluster nn_readers PRIVATE gradwire_options m)
 set_source_files_properties(dispatch/freivalds.c PROPERTIES COMPILE_OPTIONS -O3)
 
 find_package(Threads REQUIRED)
@@ -87,7 +87,7 @@ add_library(coordinator_store STATIC store/product_dir.c store/tile_journal.c
   store/run_index.c store/stored_run.c store/file_system.c store/tile_file.c
   store/group_files.c store/group_migration.c store/group_work.c store/run_migration.c store/summary.c)
 target_compile_definitions(coordinator_store PRIVATE _GNU_SOURCE)
-target_link_libraries(coordinator_store PUBLIC blocks cluster nn PRIVATE gradwire_options m)
+target_link_libraries(coordinator_store PUBLIC blocks cluster nn_readers PRIVATE gradwire_options m)
 add_wrapper(coordinator_store store/npz_writer PkgConfig::ZIP)
 
 add_library(coordinator_decisions STATIC store/decision_check.c store/decision_fields.c

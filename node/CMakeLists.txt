@@ -13,7 +13,7 @@ add_library(node_core STATIC node.c matmul/device_share.c matmul/bounds_store.c 
   federated/approval.c federated/description.c federated/state_dir.c idle.c invited.c ticket_argument.c succession.c)
 target_compile_definitions(node_core PRIVATE _GNU_SOURCE)
 target_compile_options(node_core PRIVATE -ffp-contract=off)
-target_link_libraries(node_core PUBLIC train blocks cluster nn PRIVATE gradwire_options Threads::Threads)
+target_link_libraries(node_core PUBLIC train blocks cluster nn_readers PRIVATE gradwire_options Threads::Threads)
 
 add_library(node_doctor STATIC doctor/checklist.c doctor/doctor.c doctor/inspector.c
   doctor/job_checks.c doctor/link_test.c doctor/network_checks.c)

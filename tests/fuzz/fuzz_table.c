@@ -7,7 +7,7 @@
 #include "fuzz.h"
 
 #include <nn/data.h>
-#include <nn/src/readers/data/dataset.h>
+#include <nn/src/dataset/dataset.h>
 #include <nn/src/readers/text/date.h>
 
 #include <assert.h>

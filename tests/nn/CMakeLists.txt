@@ -14,12 +14,13 @@ endif()
 gradwire_test(NAME test_gradient SOURCES test_gradient.c nets.c reference.c LIBS nn LABELS nn heavy)
 
 foreach(module order dataset checked_rows augment cell date)
-  gradwire_test(NAME test_${module} SOURCES test_${module}.c LIBS nn LABELS nn)
+  gradwire_test(NAME test_${module} SOURCES test_${module}.c LIBS nn_readers LABELS nn)
 endforeach()
 find_package(ZLIB REQUIRED)
 set_source_files_properties(disk.c test_csv.c PROPERTIES COMPILE_DEFINITIONS _POSIX_C_SOURCE=200809L)
 foreach(module idx source csv robust column_types table_layout safetensors npy numpy)
-  gradwire_test(NAME test_${module} SOURCES test_${module}.c disk.c LIBS nn ZLIB::ZLIB LABELS nn)
+  gradwire_test(NAME test_${module} SOURCES test_${module}.c disk.c LIBS nn_readers ZLIB::ZLIB
+    LABELS nn)
 endforeach()
 
 gradwire_script_test(NAME test_nn_bench COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/nn_bench.py
@@ -55,13 +56,16 @@ endif()
 # What tests/e2e/data.py asks about the samples of a run.
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 nn_program(predict ${PROJECT_SOURCE_DIR}/examples/predict.c)
-target_link_libraries(predict PRIVATE PkgConfig::JANSSON)
+target_link_libraries(predict PRIVATE nn_readers PkgConfig::JANSSON)
 
-# The network of nn/README.md, as it stands there.
+# The network of nn/README.md, as it stands there.  It takes every object of the engine, and so
+# links only if none of them needs the readers.
 add_custom_command(OUTPUT readme.c DEPENDS ${PROJECT_SOURCE_DIR}/nn/README.md VERBATIM
   COMMAND awk "/^```c$/ { on = 1; next } /^```/ { on = 0 } on" ${PROJECT_SOURCE_DIR}/nn/README.md
     > readme.c)
 nn_program(readme_network ${CMAKE_CURRENT_BINARY_DIR}/readme.c)
+target_link_options(readme_network PRIVATE
+  "LINKER:--whole-archive,$<TARGET_FILE:nn>,--no-whole-archive")
 gradwire_script_test(NAME test_readme_network COMMAND readme_network LABELS nn checks)
 set_tests_properties(test_readme_network PROPERTIES
   PASS_REGULAR_EXPRESSION "^loss 0\\.[6-9].*\nloss 0\\.0.., 16 of 16 right\n$")

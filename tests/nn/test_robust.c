@@ -3,7 +3,7 @@
 #include "disk.h"
 #include "nn/data.h"
 #include "nn/src/base/sort.h"
-#include "nn/src/readers/data/packed.h"
+#include "nn/src/dataset/packed.h"
 #include "nn/src/readers/text/words.h"
 #include "suite.h"
 

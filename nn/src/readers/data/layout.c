@@ -2,6 +2,7 @@
 #include "layout.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 static size_t fields_of(const struct nn_schema *schema, size_t idx, size_t words)
 {
@@ -49,4 +50,16 @@ int nn_layout_open(struct layout *layout, const struct nn_schema *schema, size_t
 void nn_layout_close(struct layout *layout)
 {
     free(layout->fields);
+}
+
+struct layout *nn_layout_copy(const struct layout *layout)
+{
+    const size_t fields_len = layout->count * sizeof *layout->fields;
+    struct layout *copy = malloc(sizeof *copy + fields_len);
+
+    if (copy) {
+        *copy = *layout;
+        copy->fields = memcpy(copy + 1, layout->fields, fields_len);
+    }
+    return copy;
 }

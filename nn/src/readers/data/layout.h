@@ -39,4 +39,7 @@ size_t nn_layout_width(const struct nn_schema *schema, size_t words);
 int nn_layout_open(struct layout *layout, const struct nn_schema *schema, size_t width);
 void nn_layout_close(struct layout *layout);
 
+/* A copy in one block, to be released with free.  NULL: out of memory. */
+struct layout *nn_layout_copy(const struct layout *layout);
+
 #endif

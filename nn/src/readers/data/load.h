@@ -4,11 +4,16 @@
 
 /* The context that every stage of loading one source shares. */
 
+#include "../../dataset/dataset.h"
+#include "../io/array.h"
 #include "../text/notes.h"
-#include "dataset.h"
+#include "layout.h"
 #include "schema.h"
 
+#include <assert.h>
 #include <inttypes.h>
+
+static_assert((int)ARRAY_RANK_MAX <= DATASET_RANK_MAX, "a dataset has the shape of its file");
 
 struct load {
     const char *path; /* the file that messages name */

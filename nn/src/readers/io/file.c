@@ -275,15 +275,6 @@ int file_load_path(struct file_bytes *out, const char *path, struct nn_error *er
     return err;
 }
 
-void file_unload(struct file_bytes *bytes)
-{
-    if (bytes->mapped && !bytes->borrowed)
-        munmap(bytes->at, bytes->len);
-    else if (!bytes->mapped)
-        free(bytes->at);
-    *bytes = (struct file_bytes){.at = NULL};
-}
-
 void file_release(const struct file_bytes *bytes, size_t *from, size_t to)
 {
     to -= to % (size_t)sysconf(_SC_PAGESIZE);

@@ -7,6 +7,7 @@
  * system for files; formats live elsewhere.  error may be NULL everywhere.
  */
 
+#include "../../base/file_bytes.h"
 #include "nn/nn.h"
 
 /* Fills error with "PATH: reason" and returns code.  The end of a long path is kept. */
@@ -52,19 +53,9 @@ void file_close(struct file_in *file);
 int file_read(struct file_in *file, void *bytes, size_t len, const char *what,
               struct nn_error *error);
 
-/* All bytes of a file, to be read in place: mapped, so that they take no memory of their own, or
- * unpacked when it is a gzip stream.  Who maps a file relies on its staying as it is. */
-struct file_bytes {
-    uint8_t *at; /* not to be written when mapped */
-    size_t len;  /* above 0 */
-    bool mapped;
-    bool borrowed; /* it counts as mapped, but is the caller's memory */
-};
-
 /* The file may be closed afterwards.  NN_EFORMAT: it is empty, or a damaged stream. */
 int file_load(struct file_bytes *out, struct file_in *file, struct nn_error *error);
 int file_load_path(struct file_bytes *out, const char *path, struct nn_error *error);
-void file_unload(struct file_bytes *bytes);
 
 /* Drops a mapped file's pages from *from (0 at first) to `to` from the resident set, and advances
  * *from.  They stay readable. */

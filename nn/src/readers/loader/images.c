@@ -136,7 +136,7 @@ static int add_sample(struct reading *reading, size_t idx)
         return NN_OK;
     }
     reading->sources[data->count++] = idx;
-    return nn_names_append(&data->files, nn_names_at(&reading->list.files, idx))
+    return dataset_add_file(data, nn_names_at(&reading->list.files, idx))
                ? NN_OK
                : load_no_memory(reading->load);
 }

@@ -3,8 +3,8 @@
 
 #include "../../base/buffer.h"
 #include "../../base/elementary.h"
+#include "../../dataset/packed.h"
 #include "../data/layout.h"
-#include "../data/packed.h"
 #include "../data/unusable.h"
 #include "../text/date.h"
 #include "quantiles.h"
@@ -363,13 +363,27 @@ static int pack(const struct load *load, struct nn_dataset *data, const struct l
     return err;
 }
 
+/* The samples stay fields until their rows are read. */
+static int keep_layout(const struct load *load, struct nn_dataset *data)
+{
+    struct layout layout;
+    int err = open_layout(&layout, load, data);
+
+    if (!err) {
+        data->unencoded = nn_layout_copy(&layout);
+        err = data->unencoded ? NN_OK : load_no_memory(load);
+    }
+    nn_layout_close(&layout);
+    return err;
+}
+
 int nn_robust_encode(const struct load *load, struct nn_dataset *data)
 {
     struct layout layout;
 
     if (load->contents && load->contents->is_read_by_rows &&
         data->expanded == nn_schema_table_inputs(load->schema))
-        return open_layout(&data->unencoded, load, data);
+        return keep_layout(load, data);
     /* Only packing tells whether the samples exceed the limit, unless their worst case is below. */
     const uint64_t words_max = nn_schema_table_inputs(load->schema) + 1;
     const bool may_exceed = data->count > FILE_EXPANDED_MAX / sizeof(uint32_t) / words_max;
@@ -515,7 +529,7 @@ __attribute__((flatten)) static void encode_window(const struct nn_dataset *data
             float *to = sample + window->starts[i];
 
             if (isnan(row.values[i])) {
-                put_field(&(struct packer){.values = to, .end = end}, &data->unencoded,
+                put_field(&(struct packer){.values = to, .end = end}, data->unencoded,
                           &window->fields[i], fields + i);
                 continue;
             }
@@ -535,8 +549,8 @@ void nn_robust_encode_rows(const struct nn_dataset *data, uint64_t first, size_t
     size_t done = 0; /* inputs of each sample */
 
     memset(out, 0, count * data->expanded * sizeof *out);
-    for (size_t i = 0; i < data->unencoded.count; i += window.count) {
-        set_window(&window, &data->unencoded, i, done);
+    for (size_t i = 0; i < data->unencoded->count; i += window.count) {
+        set_window(&window, data->unencoded, i, done);
         done = window.starts[window.count];
         assert(done <= data->expanded);
         encode_window(data, &window, samples, count, out);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* Gives samples one after the other, with the values that nn_dataset_gather puts side by side. */
-#include "../data/packed.h"
+#include "../../dataset/packed.h"
 #include "robust.h"
 
 enum { BYTE_VALUES = 256 };
@@ -18,7 +18,7 @@ static bool read_row(const struct nn_dataset *data, uint64_t id, float *out)
 
 static bool read_rows(const struct nn_dataset *data, uint64_t first, size_t count, float *out)
 {
-    if (data->unencoded.fields) {
+    if (data->unencoded) {
         nn_robust_encode_rows(data, first, count, out);
         return true;
     }

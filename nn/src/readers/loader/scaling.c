@@ -298,13 +298,32 @@ static int transform(const struct load *load, const struct scaling *scaling, flo
     return NN_OK;
 }
 
+static int standardize_view(struct view *view, size_t inputs, const struct scaling *scaling)
+{
+    const size_t span = inputs / scaling->count; /* inputs that share their statistics */
+
+    assert(!view->means);
+    view->means = calloc(inputs, 2 * sizeof *view->means);
+    if (!view->means)
+        return NN_ENOMEM;
+    view->deviations = view->means + inputs;
+    for (size_t i = 0; i < inputs; i++) {
+        const size_t group = view_place(view, i) / span;
+        const bool is_scaled = group < scaling->count && scaling->moments[group].deviation > 0;
+
+        view->means[i] = is_scaled ? scaling->moments[group].mean : 0;
+        view->deviations[i] = is_scaled ? scaling->moments[group].deviation : 1;
+    }
+    return NN_OK;
+}
+
 /* A mapped array has no missing values, and is standardized whenever it is read. */
 static int scale_features(const struct load *load, struct nn_dataset *data)
 {
     const struct scaling *features = &load->schema->features;
 
     if (data->contents.mapped) {
-        if (view_standardize(&data->view, data->inputs, features))
+        if (standardize_view(&data->view, data->inputs, features))
             return load_no_memory(load);
         data->view.widens = data->element == NN_U8;
         data->element = NN_F32;

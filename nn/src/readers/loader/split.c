@@ -83,7 +83,7 @@ static int move(struct nn_dataset *data, struct nn_dataset *held_out, const bool
         memmove(to->answers + to->count * answer_len, data->answers + id * answer_len, answer_len);
         to->count++;
     }
-    nn_names_close(&data->files);
+    dataset_forget_files(data);
     return NN_OK;
 }
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "checked_rows.h"
 
-#include "hash.h"
+#include "../base/hash.h"
 #include "nn/data.h"
 #include "nn/mapping.h"
 

@@ -10,7 +10,7 @@
  * A *stored* value is one as it lies in the file.  A zeroed view changes nothing.
  */
 
-#include "schema.h"
+#include "nn/nn.h"
 
 enum { VIEW_VALUES_MAX = 1024 }; /* in one call */
 
@@ -22,9 +22,8 @@ struct view {
     bool widens;                /* the stored values are bytes, which standardizing makes floats */
 };
 
-/* Both return NN_ENOMEM or 0.  A transposition must be set first. */
+/* Returns NN_ENOMEM or 0.  Call it before setting a standardization. */
 int view_transpose(struct view *view, size_t inputs, size_t channels);
-int view_standardize(struct view *view, size_t inputs, const struct scaling *scaling);
 void view_close(struct view *view);
 
 static inline size_t view_place(const struct view *view, size_t stored_idx)

@@ -9,7 +9,8 @@
  */
 #include "dataset.h"
 
-#include "../io/hash.h"
+#include "../base/hash.h"
+#include "nn/data.h"
 #include "nn/internal/shared_gather.h"
 #include "nn/mapping.h"
 #include "packed.h"
@@ -49,6 +50,21 @@ int dataset_take_memory(struct nn_dataset *data)
     data->contents.len = (size_t)data->count * data->inputs * item;
     data->contents.at = data->values = calloc(1, data->contents.len);
     return data->values ? dataset_take_answers(data) : NN_ENOMEM;
+}
+
+bool dataset_add_file(struct nn_dataset *data, const char *name)
+{
+    const size_t start = data->file_names.len;
+
+    nn_buffer_add(&data->file_names, name, strlen(name) + 1);
+    nn_buffer_add(&data->file_starts, &start, sizeof start);
+    return !data->file_names.failed && !data->file_starts.failed;
+}
+
+void dataset_forget_files(struct nn_dataset *data)
+{
+    nn_buffer_close(&data->file_names);
+    nn_buffer_close(&data->file_starts);
 }
 
 uint32_t dataset_answers(const struct nn_dataset *data)
@@ -293,8 +309,8 @@ void nn_dataset_free(struct nn_dataset *data)
     release_values(data);
     free(data->answers);
     free(data->present);
-    nn_layout_close(&data->unencoded);
-    nn_names_close(&data->files);
+    free(data->unencoded);
+    dataset_forget_files(data);
     free(data);
 }
 
@@ -316,7 +332,11 @@ uint32_t nn_dataset_shape(const struct nn_dataset *data, const size_t **sizes)
 
 const char *nn_dataset_file(const struct nn_dataset *data, uint64_t id)
 {
-    return nn_names_at(&data->files, (size_t)id);
+    const size_t *starts = data->file_starts.bytes;
+
+    if (id >= data->file_starts.len / sizeof *starts)
+        return NULL;
+    return buffer_text(&data->file_names) + starts[id];
 }
 
 enum nn_element nn_dataset_element(const struct nn_dataset *data)
@@ -617,7 +637,7 @@ int nn_dataset_gather_part(const struct nn_dataset *data, const struct nn_normal
     const bool is_packed = data->element == NN_PACKED;
     const bool wants_labels = data->targets == 0 && part->labels != NULL;
 
-    assert(!data->unencoded.fields);
+    assert(!data->unencoded);
     if (!fill_table(gather.table, normalize))
         return NN_EINVAL;
     for (size_t i = part->first; i < part->end; i++) {

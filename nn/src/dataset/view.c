@@ -19,25 +19,6 @@ int view_transpose(struct view *view, size_t inputs, size_t channels)
     return NN_OK;
 }
 
-int view_standardize(struct view *view, size_t inputs, const struct scaling *scaling)
-{
-    const size_t span = inputs / scaling->count; /* inputs that share their statistics */
-
-    assert(!view->means);
-    view->means = calloc(inputs, 2 * sizeof *view->means);
-    if (!view->means)
-        return NN_ENOMEM;
-    view->deviations = view->means + inputs;
-    for (size_t i = 0; i < inputs; i++) {
-        const size_t group = view_place(view, i) / span;
-        const bool is_scaled = group < scaling->count && scaling->moments[group].deviation > 0;
-
-        view->means[i] = is_scaled ? scaling->moments[group].mean : 0;
-        view->deviations[i] = is_scaled ? scaling->moments[group].deviation : 1;
-    }
-    return NN_OK;
-}
-
 void view_close(struct view *view)
 {
     free(view->rows);

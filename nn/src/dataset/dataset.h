@@ -7,18 +7,21 @@
  * nn_dataset_free takes, and so it is after every step of filling it.
  */
 
-#include "../io/array.h"
-#include "../io/checked_rows.h"
-#include "../text/names.h"
-#include "layout.h"
+#include "../base/buffer.h"
+#include "../base/file_bytes.h"
+#include "checked_rows.h"
 #include "view.h"
+
+enum { DATASET_RANK_MAX = 8 };
+
+struct layout; /* of the readers */
 
 struct nn_dataset {
     uint64_t count;
     size_t inputs;   /* elements of a sample */
     size_t expanded; /* NN_PACKED: the values that they stand for */
     uint32_t rank;   /* of a sample in its file; 0: a line of a table, or from a stranger */
-    size_t shape[ARRAY_RANK_MAX];
+    size_t shape[DATASET_RANK_MAX];
     enum nn_element element;
     struct file_bytes contents;   /* what the values lie in */
     _Atomic unsigned *sharers;    /* of mapped contents, after a split; otherwise NULL */
@@ -26,11 +29,13 @@ struct nn_dataset {
     struct view view;             /* of values that stay in a mapped file; otherwise zeroed */
     struct nn_digest sealed;      /* the hash of all such values, as the view gives them */
     struct checked_rows *checked; /* guards values that stay in a mapped file; otherwise NULL */
-    struct layout unencoded;      /* NN_PACKED: of values that are still fields; otherwise zeroed */
-    struct names files;           /* of an image folder: one per sample */
-    uint32_t targets;             /* numbers that a sample has instead of a label; 0: it has one */
-    uint8_t *answers;             /* (count) labels, u32, or (count, targets) f32 */
-    _Atomic uint64_t *present;    /* a bit for each sample; NULL: all are here */
+    struct layout
+        *unencoded; /* NN_PACKED: of values that are still fields, in one block; or NULL */
+    struct buffer file_names;  /* of an image folder: one per sample, each with its NUL */
+    struct buffer file_starts; /* a size_t for each: where it begins in file_names */
+    uint32_t targets;          /* numbers that a sample has instead of a label; 0: it has one */
+    uint8_t *answers;          /* (count) labels, u32, or (count, targets) f32 */
+    _Atomic uint64_t *present; /* a bit for each sample; NULL: all are here */
 };
 
 /* Bytes of one. */
@@ -42,6 +47,10 @@ struct nn_dataset *dataset_new(void);
 /* Takes zeroed memory for values and answers, whose number and kind are set; or for these alone. */
 int dataset_take_memory(struct nn_dataset *data);
 int dataset_take_answers(struct nn_dataset *data);
+
+/* Names the file of the next sample.  false: out of memory. */
+bool dataset_add_file(struct nn_dataset *data, const char *name);
+void dataset_forget_files(struct nn_dataset *data);
 
 /* Labels or targets of a sample. */
 uint32_t dataset_answers(const struct nn_dataset *data);
