@@ -62,7 +62,7 @@ nn_sources(nn base buffer.c cpu.c elementary.c fail.c file_bytes.c hash.c memory
 nn_sources(nn dataset augment.c checked_rows.c dataset.c order.c packed.c view.c)
 nn_sources(nn model blocks.c fingerprint.c graph.c init.c model.c node.c optim.c orders.c plan.c
   running.c spec.c tuning.c)
-nn_sources(nn cpu arena.c cost.c group.c leaf.c packed.c shortcuts.c)
+nn_sources(nn cpu arena.c cost.c group.c initializers.c leaf.c packed.c shortcuts.c update.c)
 nn_sources(nn cpu/kernels best.c rounding_proof.c)
 nn_sources(nn cpu/ops conv.c conv_input.c conv_output.c conv_weight.c correlate.c dense.c
   dense_panels.c dropout.c finite.c join.c loss.c norm.c op.c pointwise.c pool.c rounded.c softmax.c

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "nn/src/model/init.h"
+#include "nn/src/cpu/initializers.h"
 
 #include "nn/nn.h"
 #include "suite.h"

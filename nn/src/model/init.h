@@ -20,14 +20,4 @@ void init_normal(const struct init_stream *stream, double deviation, float *out,
 /* Uniform in [-limit, limit). */
 void init_uniform(const struct init_stream *stream, double limit, float *out, size_t count);
 
-/* A weight (rows, cols): rows is what the layer gives, cols all that one of them is a sum of. */
-struct init_shape {
-    size_t rows, cols;
-    double fan_in, fan_out; /* dense: cols and rows; convolution: channels of the group x kernel */
-};
-
-/* Any kind but NN_INIT_DEFAULT. */
-void init_fill(const struct nn_init *init, const struct init_stream *stream,
-               const struct init_shape *shape, float *out);
-
 #endif

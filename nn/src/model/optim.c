@@ -1,16 +1,11 @@
 /* SPDX-License-Identifier: MIT */
-/*
- * Optimisers with PyTorch's formulas.  All that depends on the step alone is computed here in
- * double and rounded once; the loops over the parameters live in steps.c.
- */
+/* Optimizers with PyTorch's formulas. */
+#include "optim.h"
+
 #include "../base/elementary.h"
-#include "../base/sizes.h"
-#include "../cpu/kernels/steps.h"
-#include "nn/internal/shared_update.h"
 
 #include <assert.h>
 #include <float.h>
-#include <math.h>
 
 /* Beside a beta2 a beta1 of 0 is meant; so are those of momentum, weight_decay and clip. */
 static struct nn_optim with_defaults(struct nn_optim optim)
@@ -95,14 +90,7 @@ double nn_optim_rate(const struct nn_optim *optim, uint64_t step)
 
 /* ---------- stretches of the vector ---------- */
 
-/* Tensors side by side that are alike: a model without moving ones is a single stretch. */
-struct stretch {
-    size_t first, count;
-    bool moving;
-};
-
-/* The one that begins with tensor *idx, which becomes the first behind it; false: there is none. */
-static bool next_stretch(const struct nn_model *model, uint32_t *idx, struct stretch *out)
+bool next_stretch(const struct nn_model *model, uint32_t *idx, struct stretch *out)
 {
     const uint32_t tensors = nn_model_tensors(model);
     struct nn_tensor tensor;
@@ -122,101 +110,30 @@ static bool next_stretch(const struct nn_model *model, uint32_t *idx, struct str
 
 /* ---------- clipping ---------- */
 
-/* Of the gradient's values first ... end - 1, without those of moving tensors. */
-static double sum_of_squares(const struct nn_model *model, const float *grad_sum, size_t first,
-                             size_t end)
-{
-    struct stretch stretch;
-    double squares = 0.0;
-
-    for (uint32_t idx = 0; next_stretch(model, &idx, &stretch);) {
-        const size_t from = size_max(stretch.first, first);
-        const size_t to = size_min(stretch.first + stretch.count, end);
-
-        if (!stretch.moving && from < to)
-            squares += steps_best()->dot(grad_sum + from, grad_sum + from, to - from);
-    }
-    return squares;
-}
-
-/* It never rises with `squares`. */
-static double clip_factor(const struct nn_optim *optim, uint64_t samples, double squares)
+double clip_factor(const struct nn_optim *optim, uint64_t samples, double squares)
 {
     const double norm = __builtin_sqrt(squares) / (double)samples;
 
     return norm > optim->clip ? optim->clip / norm : 1.0;
 }
 
-/* The factor that shortens a gradient that is too long.  One that is not finite makes weights that
- * are not, and whoever applied it sees them. */
-double nn_optim_clip(const struct nn_optim *optim, const struct nn_model *model, uint64_t samples,
-                     const float *grad_sum)
-{
-    if (optim->clip <= 0.0)
-        return 1.0;
-    return clip_factor(optim, samples,
-                       sum_of_squares(model, grad_sum, 0, nn_model_parameters(model)));
-}
-
-/* A step uses the factor only through this value. */
-static float gradient_scale(uint64_t samples, double clip)
+float gradient_scale(uint64_t samples, double clip)
 {
     return (float)(1.0 / (double)samples * clip);
 }
 
-enum { CLIP_PARTS_MAX = 256, CLIP_PART_FLOATS_MIN = 32768 };
-
-struct clip_loop {
-    const struct nn_model *model;
-    const float *grad_sum;
-    size_t parts;
-    double squares[CLIP_PARTS_MAX];
-};
-
-static void clip_part(void *arg, uint32_t part, uint32_t thread)
-{
-    struct clip_loop *loop = arg;
-    const size_t count = nn_model_parameters(loop->model);
-
-    (void)thread;
-    loop->squares[part] = sum_of_squares(loop->model, loop->grad_sum, count * part / loop->parts,
-                                         count * (part + 1) / loop->parts);
-}
-
 /*
- * Parts add the squares in a different order than nn_optim_clip, and so round differently.  The
- * squares are exact and not negative, so a sum in which no term passes through more than n
+ * The squares are exact and not negative, so a sum in which no term passes through more than n
  * additions is within n * DBL_EPSILON / 2 of the true one (Higham, Accuracy and Stability of
- * Numerical Algorithms, section 4.2).  That bounds the serial sum.  If both bounds round to the
- * same gradient_scale, so does every value between them.  Otherwise the sum is repeated serially.
+ * Numerical Algorithms, section 4.2).  Both sums have that error.
  */
-double nn_optim_clip_shared(const struct nn_optim *optim, const struct nn_model *model,
-                            const struct nn_update *update, const struct nn_pool_config *threads)
+double squares_relative_error(const struct nn_model *model, size_t additions)
 {
-    const size_t count = nn_model_parameters(model),
-                 available = threads->available(threads->context);
-    const size_t parts =
-        size_min(size_min(count / CLIP_PART_FLOATS_MIN, 2 * available), CLIP_PARTS_MAX);
+    /* The last term covers the tree of the sums, and the rounding of the bounds themselves. */
+    const size_t serial =
+        nn_model_parameters(model) / CLIP_SUMS + nn_model_tensors(model) + CLIP_SUMS;
 
-    if (optim->clip <= 0.0 || available == 1 || parts <= 1)
-        return nn_optim_clip(optim, model, update->samples, update->grad_sum);
-    struct clip_loop loop = {.model = model, .grad_sum = update->grad_sum, .parts = parts};
-    double squares = 0.0;
-
-    threads->run(threads->context, (uint32_t)parts, clip_part, &loop);
-    for (size_t i = 0; i < parts; i++)
-        squares += loop.squares[i];
-    /* The last term covers the sum of the lanes, and the rounding of the bounds themselves. */
-    const size_t additions =
-        count / STEPS_DOT_SUMS + nn_model_tensors(model) + CLIP_PARTS_MAX + STEPS_DOT_SUMS;
-    const double error = squares * (double)additions * DBL_EPSILON;
-    const double largest = clip_factor(optim, update->samples, squares - error);
-    const double least = clip_factor(optim, update->samples, squares + error);
-
-    if (isfinite(squares) &&
-        gradient_scale(update->samples, largest) == gradient_scale(update->samples, least))
-        return largest;
-    return nn_optim_clip(optim, model, update->samples, update->grad_sum);
+    return (double)(serial + additions) * DBL_EPSILON;
 }
 
 /* ---------- one step ---------- */
@@ -253,68 +170,14 @@ static struct step step_of(const struct nn_optim *optim, uint64_t step, float sc
     return out;
 }
 
-/* Reads the gradient from `grad`, and saves the old weights in update->grad_sum if that is set. */
-static bool apply(const struct nn_optim *optim, const struct nn_model *model,
-                  const struct nn_update *update, const float *grad)
+struct step_factors step_factors(const struct nn_optim *optim, uint64_t step, uint64_t samples,
+                                 double clip)
 {
     const struct nn_optim full = with_defaults(*optim);
-    const double mean = 1.0 / (double)update->samples;
-    const struct step towards = {.scale = (float)mean, .rate = (float)full.moving_rate};
-    const size_t parameters = nn_model_parameters(model), parts = full.parts > 0 ? full.parts : 1;
-    const size_t from = parameters * full.part / parts, to = parameters * (full.part + 1) / parts;
-    const uint32_t vectors = nn_optim_vectors(optim);
-    struct stretch stretch;
-    bool finite = true;
 
-    assert(update->step > full.reset);
-    assert(update->samples >= 1);
-    assert(full.part < parts);
-    assert(update->state != NULL || vectors == 0);
-    const struct step usual =
-        step_of(&full, update->step, gradient_scale(update->samples, update->clip));
-    for (uint32_t idx = 0; next_stretch(model, &idx, &stretch);) {
-        const size_t end = size_min(stretch.first + stretch.count, to);
-        const enum nn_optim_kind kind = stretch.moving ? NN_SGD : full.kind;
-        const struct step *step = stretch.moving ? &towards : &usual;
-        const size_t at = stretch.first > from ? stretch.first : from;
-        const struct step_vectors part = {.weights = update->weights + at,
-                                          .gradient = grad + at,
-                                          .first = vectors > 0 ? update->state + at : NULL,
-                                          .second =
-                                              vectors > 1 ? update->state + parameters + at : NULL,
-                                          .old = update->grad_sum ? update->grad_sum + at : NULL};
-
-        if (at < end)
-            finite &= steps_best()->update(kind, step, part, end - at);
-    }
-    return finite;
-}
-
-/* NOLINTNEXTLINE(readability-function-size): seven arguments, as in the public header. */
-void nn_optim_apply(const struct nn_optim *optim, const struct nn_model *model, uint64_t step,
-                    uint64_t samples, float *weights, const float *grad_sum, float *state)
-{
-    apply(optim, model,
-          &(struct nn_update){.step = step,
-                              .samples = samples,
-                              .clip = nn_optim_clip(optim, model, samples, grad_sum),
-                              .weights = weights,
-                              .state = state},
-          grad_sum);
-}
-
-void nn_optim_apply_clipped(const struct nn_optim *optim, const struct nn_model *model,
-                            const struct nn_update *update)
-{
-    struct nn_update without_saving = *update;
-
-    without_saving.grad_sum = NULL;
-    apply(optim, model, &without_saving, update->grad_sum);
-}
-
-bool nn_optim_try(const struct nn_optim *optim, const struct nn_model *model,
-                  const struct nn_update *update)
-{
-    assert(update->grad_sum != NULL);
-    return apply(optim, model, update, update->grad_sum);
+    assert(step > full.reset);
+    assert(samples >= 1);
+    return (struct step_factors){
+        .trained = step_of(&full, step, gradient_scale(samples, clip)),
+        .moving = {.scale = gradient_scale(samples, 1.0), .rate = (float)full.moving_rate}};
 }
