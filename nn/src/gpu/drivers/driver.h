@@ -56,6 +56,8 @@ struct nn_device {
     uint64_t allocation_max; /* bytes of one device_memory */
     uint64_t used_len;
     struct nn_error error;
+    bool has_failed; /* with NN_EDEVICE, and `error` keeps the first cause */
+    long pid;        /* of the process that opened it */
 };
 
 struct driver {
@@ -86,5 +88,9 @@ struct driver {
 };
 
 extern const struct driver driver_cuda, driver_opencl;
+
+/* NN_EDEVICE if the device has failed, or this process is a forked child.  Ask before touching a
+ * host_memory, because CUDA's pinned memory is not mapped in a child. */
+int driver_check(struct nn_device *device);
 
 #endif

@@ -52,10 +52,16 @@
 #define UNROLL   _Pragma("clang loop unroll(full)")
 #define ROLLED   _Pragma("unroll 1")
 extern SHARED __attribute__((aligned(16))) float shared_floats[];
-/* clang 14 cannot mark a C function as an entry, so the build does that where it finds "bounds". */
+/* Before version 17, clang cannot mark a C function as an entry, and the build does it instead. The
+ * build also turns the comment "bounds" into directives. */
+#if __has_attribute(nvptx_kernel)
+#define ENTRY __attribute__((nvptx_kernel))
+#else
+#define ENTRY
+#endif
 #define KERNEL(name, type, threads, blocks)                                                        \
     INLINE void name##_body(GLOBAL float *memory, SHARED float *shared, const struct type job);    \
-    void name(GLOBAL float *memory, const struct type job)                                         \
+    ENTRY void name(GLOBAL float *memory, const struct type job)                                   \
     {                                                                                              \
         __asm__ volatile("// bounds %0 %1" ::"n"(threads), "n"(blocks));                           \
         name##_body(memory, shared_floats, job);                                                   \
