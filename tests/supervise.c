@@ -45,7 +45,8 @@ static const char *const allowed[] = {
     "GRADWIRE_BIN", "GRADWIRE_SOURCE", "GRADWIRE_CACHE", "ORT_DISABLE_TELEMETRY",
     /* Settings of Check, the sanitizers and the tests themselves. */
     "CK_*", "*SAN_OPTIONS", "*SAN_SYMBOLIZER_PATH", "RDT_BACKEND", "RDT_TEST_*", "*_SHOW",
-    "SIM_VERBOSE", "SCREENSHOTS", "GRADWIRE_SEED", "SEED", "NETS_FACTOR", "GUEST_ROOT", NULL};
+    "SIM_VERBOSE", "SCREENSHOTS", "GRADWIRE_SEED", "SEED", "NETS_FACTOR", "GUEST_ROOT",
+    "STAND_IN_*", "GRADWIRE_REAL_CARD", NULL};
 
 /* These get the prefix OUTER_, which tests/with-proxy removes for a download. */
 static const char *const proxies[] = {"http_proxy", "https_proxy", "no_proxy", NULL};
@@ -56,6 +57,19 @@ static bool matches_any(const char *name, const char *const *patterns)
         if (fnmatch(*patterns, name, 0) == 0)
             return true;
     return false;
+}
+
+/* tests/gpu puts the stand-in for the CUDA driver first in LD_LIBRARY_PATH.  Returns false if
+ * memory is short. */
+static bool remove_stand_in(void)
+{
+    const char *folders = getenv("LD_LIBRARY_PATH");
+    const char *stand_in = folders ? strstr(folders, "/stand-in") : NULL;
+
+    if (!stand_in)
+        return true;
+    const char *colon = strchr(stand_in, ':');
+    return setenv("LD_LIBRARY_PATH", colon ? colon + 1 : "", 1) == 0;
 }
 
 /* Returns false if memory is short.  No XDG_ variable remains, so their folders are in `home`. */
@@ -77,6 +91,8 @@ static bool restrict_environment(const char *home)
         if (matches_any(name, proxies) && setenv(renamed, equals + 1, 1) != 0)
             return false;
     }
+    if (getenv("GRADWIRE_REAL_CARD") && !remove_stand_in())
+        return false;
     return setenv("HOME", home, 1) == 0 && setenv("LANG", "C.UTF-8", 1) == 0;
 }
 

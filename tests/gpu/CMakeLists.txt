@@ -1,3 +1,91 @@
 # SPDX-License-Identifier: MIT
 #
 # The stand-in for the CUDA driver, and the tests of the drivers.
+#
+# The stand-in is a libcuda.so.1 that runs the kernels' C source on the CPU, so the real programs run
+# unchanged.  After registering tests in any later folder, call
+#
+#     gradwire_use_stand_in(TEST... [ONLY])
+#
+# These tests and their child processes then find the stand-in, and it is built with their programs.
+# They also get the label gpu, by which `tools/test gpu` runs them on a real card, unless ONLY says
+# that they need the settings below.  In that pass GRADWIRE_REAL_CARD is 1, so a test can also leave
+# out just those of its cases.  By hand: LD_LIBRARY_PATH=build/stand-in PROGRAM.
+#
+# A bug in a kernel or in the use of the driver gives NaN, or aborts with a line "stand-in: ...".
+# These variables are read whenever a card that is not in use is opened:
+#   STAND_IN_CARDS=1, STAND_IN_MEMORY_MIB=4096, STAND_IN_PROCESSORS=4
+#   STAND_IN_SEED=0                 of the orders of launches, blocks and threads; read once
+#   STAND_IN_EAGER=1                queued work runs at once, instead of when the host waits
+#   STAND_IN_FAULTY_CARD=N          the following concern only this card, instead of all
+#   STAND_IN_CAPABILITY=75          it is too old
+#   STAND_IN_BUSY=1                 it is in exclusive use
+#   STAND_IN_FULL=1                 it has no memory for a context
+#   STAND_IN_TAKEN_MIB=N            other programs use this much of its memory
+#   STAND_IN_FULL_AFTER=N           N allocations succeed, whether on the card or pinned
+#   STAND_IN_LOST_AFTER_LAUNCHES=N  it is lost after it has run N graphs
+#   STAND_IN_LOST_AFTER_CALLS=N     it is lost after N calls; opening it takes 6
+#   STAND_IN_WRONG_BITS=1           it rounds towards zero
+
+set(nn_source ${PROJECT_SOURCE_DIR}/nn/src)
+file(GLOB kernel_sources CONFIGURE_DEPENDS ${nn_source}/gpu/kernels/*.c)
+list(APPEND kernel_sources test_kernels.c)
+
+# It has its own checks and no sanitizer, so that its fibers work and any program can load it.
+add_library(stand_in SHARED stand_in/base.c stand_in/driver.c stand_in/fiber.c stand_in/graph.c
+  stand_in/guarded.c stand_in/launch.c ${nn_source}/base/thread.c ${kernel_sources})
+target_include_directories(stand_in PRIVATE stand_in ${PROJECT_SOURCE_DIR} ${PROJECT_SOURCE_DIR}/nn/include)
+get_target_property(warnings gradwire_options INTERFACE_COMPILE_OPTIONS)
+list(FILTER warnings EXCLUDE REGEX "sanitize")
+target_compile_options(stand_in PRIVATE ${warnings} -Wno-cast-align -O2 -ffp-contract=off
+  -fno-math-errno -fno-strict-aliasing)
+target_link_libraries(stand_in PRIVATE Threads::Threads m)
+set_target_properties(stand_in PROPERTIES OUTPUT_NAME cuda SUFFIX .so.1 C_VISIBILITY_PRESET hidden
+  LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/stand-in)
+
+set(kernel_options -g0 -fsanitize=alignment -fno-sanitize-recover=alignment)
+if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64" AND NOT CMAKE_CROSSCOMPILING)
+  file(STRINGS /proc/cpuinfo fma_flags REGEX "^flags.* fma " LIMIT_COUNT 1)
+  if(fma_flags)
+    list(APPEND kernel_options -mfma)
+  endif()
+endif()
+set_source_files_properties(${kernel_sources} PROPERTIES COMPILE_OPTIONS "${kernel_options}")
+
+function(gradwire_use_stand_in)
+  cmake_parse_arguments(PARSE_ARGV 0 T "ONLY" "" "")
+  foreach(test ${T_UNPARSED_ARGUMENTS})
+    # For a real card, tests/supervise.c removes this folder again.
+    set_property(TEST ${test} APPEND PROPERTY ENVIRONMENT_MODIFICATION
+      LD_LIBRARY_PATH=path_list_prepend:${PROJECT_BINARY_DIR}/stand-in)
+    get_property(program TEST ${test} PROPERTY REQUIRED_FILES)
+    if(program MATCHES "TARGET_FILE:([^>]+)>")
+      add_dependencies(${CMAKE_MATCH_1} stand_in)
+    endif()
+    if(NOT T_ONLY)
+      gradwire_label(gpu ${test})
+    endif()
+  endforeach()
+endfunction()
+add_dependencies(tests_with_threads stand_in)
+
+# The drivers with the kernels of these tests, instead of libnn's.
+add_library(test_drivers STATIC EXCLUDE_FROM_ALL rig.c ${nn_source}/gpu/device.c ${nn_source}/gpu/drivers/cuda.c
+  ${nn_source}/gpu/drivers/opencl.c ${nn_source}/gpu/drivers/support.c ${nn_source}/base/fail.c)
+target_include_directories(test_drivers PUBLIC ${PROJECT_SOURCE_DIR} ${PROJECT_SOURCE_DIR}/nn/include)
+target_compile_definitions(test_drivers PUBLIC _POSIX_C_SOURCE=200809L)
+target_link_libraries(test_drivers PRIVATE gradwire_options PkgConfig::CHECK ${CMAKE_DL_LIBS})
+nn_embed_kernels(test_drivers test_kernels.c)
+
+gradwire_test(NAME test_driver SOURCES test_driver.c LIBS test_drivers)
+gradwire_use_stand_in(test_driver)
+gradwire_program_test(NAME test_driver_opencl PROGRAM test_driver ARGS opencl LABELS integration)
+
+gradwire_test(NAME test_stand_in SOURCES test_stand_in.c LIBS test_drivers)
+gradwire_use_stand_in(test_stand_in ONLY)
+
+find_path(CUDA_HEADERS cudaTypedefs.h PATHS /usr/local/cuda/include)
+if(CUDA_HEADERS AND NOT CMAKE_CROSSCOMPILING)
+  target_sources(test_driver PRIVATE cuda_api_check.c)
+  set_source_files_properties(cuda_api_check.c PROPERTIES COMPILE_OPTIONS "-idirafter;${CUDA_HEADERS}")
+endif()

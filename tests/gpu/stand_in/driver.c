@@ -1,0 +1,596 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * The functions of libcuda.so.1 that the product uses.  ../CMakeLists.txt lists the settings.
+ *
+ * DESIGN: a stream runs its work as late as CUDA allows, which is when the host waits for it.  A
+ * misuse that CUDA would forgive or punish only sometimes ends the process.  One lock serializes
+ * all calls, so the cards of a process take turns.
+ */
+#define _GNU_SOURCE
+#include "base.h"
+#include "graph.h"
+#include "nn/src/gpu/drivers/cuda_api.h"
+
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/queue.h>
+#include <unistd.h>
+
+#define EXPORTED __attribute__((visibility("default")))
+#define AS_DECLARATION(name, symbol, ...)                                                          \
+    EXPORTED unsigned stand_in_##name(__VA_ARGS__) __asm__(#symbol);
+CUDA_FUNCTIONS(AS_DECLARATION)
+
+/* Tells a build without PTX that it may use this driver. */
+EXPORTED const bool stand_in_has_kernels = true;
+
+enum { CARDS_MAX = 16, CONTEXTS_MAX = 8, NEVER = -1 };
+
+struct allocation {
+    struct guarded memory;
+    bool is_pinned;
+    LIST_ENTRY(allocation) link;
+};
+
+/* A card and its primary context. */
+struct card {
+    unsigned references;
+    unsigned objects; /* that have not been destroyed */
+    unsigned queued;  /* work in all of its streams */
+    size_t total_len, used_len;
+    long calls_left, launches_left, allocations_left; /* before a fault, or NEVER */
+    bool is_lost, has_wrong_bits, is_eager;
+    LIST_HEAD(, allocation) allocations;
+};
+
+/* A copy or a graph. */
+struct work {
+    void *to;
+    const void *from;
+    size_t len;
+    struct graph *graph;
+    STAILQ_ENTRY(work) link;
+};
+
+struct stream {
+    struct card *card;
+    uint64_t added, finished;
+    STAILQ_HEAD(, work) queue;
+};
+
+struct event {
+    struct stream *stream; /* NULL until it is recorded */
+    uint64_t position;     /* in that stream */
+};
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static _Atomic pid_t starter;
+static struct card cards[CARDS_MAX];
+static _Thread_local struct card *contexts[CONTEXTS_MAX];
+static _Thread_local int context_count;
+
+/* ---------- what every call does ---------- */
+
+static void begin(void)
+{
+    if (starter != getpid())
+        die("the driver was called before cuInit, or in a forked child");
+    pthread_mutex_lock(&lock);
+}
+
+static unsigned end(unsigned status)
+{
+    pthread_mutex_unlock(&lock);
+    return status;
+}
+
+/* Returns whether the countdown has run out. */
+static bool count_down(long *left)
+{
+    if (*left <= 0)
+        return *left == 0;
+    --*left;
+    return false;
+}
+
+/* For a call that needs a context, which it returns. */
+static struct card *begin_on_card(void)
+{
+    begin();
+    if (context_count == 0)
+        die("a call has no current context");
+    struct card *card = contexts[context_count - 1];
+    card->is_lost |= count_down(&card->calls_left);
+    return card;
+}
+
+static unsigned end_on_card(const struct card *card)
+{
+    return end(card->is_lost ? CUDA_LAUNCH_FAILED : CUDA_OK);
+}
+
+static void *create(struct card *card, size_t len)
+{
+    card->objects++;
+    return allocate_or_die(1, len);
+}
+
+static void check_idle(const struct card *card)
+{
+    if (card->queued > 0)
+        die("something was released while work was queued");
+}
+
+static unsigned destroy(struct card *card, void *object)
+{
+    check_idle(card);
+    card->objects--;
+    free(object);
+    return end_on_card(card);
+}
+
+/* ---------- cards and contexts ---------- */
+
+static int card_count(void)
+{
+    const long count = setting("CARDS", 1);
+
+    return count < CARDS_MAX ? (int)count : CARDS_MAX;
+}
+
+static long fault(int card, const char *name, long otherwise)
+{
+    return setting("FAULTY_CARD", card) == card ? setting(name, otherwise) : otherwise;
+}
+
+unsigned stand_in_init(unsigned flags)
+{
+    if (starter == 0)
+        starter = getpid();
+    begin();
+    if (flags != 0)
+        return end(CUDA_INVALID_VALUE);
+    return end(card_count() > 0 ? CUDA_OK : CUDA_NO_DEVICE);
+}
+
+unsigned stand_in_error_string(unsigned status, const char **text)
+{
+    *text =
+        status == CUDA_LAUNCH_FAILED ? "unspecified launch failure" : "an error of the stand-in";
+    return CUDA_OK;
+}
+
+unsigned stand_in_device_count(int *count)
+{
+    begin();
+    *count = card_count();
+    return end(CUDA_OK);
+}
+
+unsigned stand_in_device_get(int *card, int idx)
+{
+    begin();
+    *card = idx;
+    return end(idx >= 0 && idx < card_count() ? CUDA_OK : CUDA_INVALID_DEVICE);
+}
+
+unsigned stand_in_device_name(char *name, int len, int card)
+{
+    begin();
+    snprintf(name, (size_t)len, "Stand-in %d", card);
+    return end(CUDA_OK);
+}
+
+unsigned stand_in_device_attribute(int *value, unsigned attribute, int card)
+{
+    begin();
+    if (attribute == CUDA_ATTRIBUTE_PROCESSORS)
+        *value = (int)setting("PROCESSORS", 4);
+    else if (attribute == CUDA_ATTRIBUTE_CAPABILITY_MAJOR)
+        *value = (int)fault(card, "CAPABILITY", 80) / 10;
+    else if (attribute == CUDA_ATTRIBUTE_CAPABILITY_MINOR)
+        *value = (int)fault(card, "CAPABILITY", 80) % 10;
+    else
+        return end(CUDA_INVALID_VALUE);
+    return end(CUDA_OK);
+}
+
+unsigned stand_in_context_retain(cuda_context *context, int card)
+{
+    begin();
+    if (fault(card, "BUSY", 0))
+        return end(CUDA_DEVICE_UNAVAILABLE);
+    if (fault(card, "FULL", 0))
+        return end(CUDA_OUT_OF_MEMORY);
+    if (cards[card].references == 0) {
+        cards[card] = (struct card){.total_len = (size_t)setting("MEMORY_MIB", 4096) << 20,
+                                    .used_len = (size_t)fault(card, "TAKEN_MIB", 0) << 20,
+                                    .calls_left = fault(card, "LOST_AFTER_CALLS", NEVER),
+                                    .launches_left = fault(card, "LOST_AFTER_LAUNCHES", NEVER),
+                                    .allocations_left = fault(card, "FULL_AFTER", NEVER),
+                                    .has_wrong_bits = fault(card, "WRONG_BITS", 0),
+                                    .is_eager = setting("EAGER", 0)};
+        if (cards[card].used_len > cards[card].total_len)
+            die("STAND_IN_TAKEN_MIB is more than the card's memory");
+    }
+    cards[card].references++;
+    *context = (cuda_context)&cards[card];
+    return end(CUDA_OK);
+}
+
+unsigned stand_in_context_release(int card)
+{
+    begin();
+    if (cards[card].references == 0)
+        die("a context was released twice");
+    if (--cards[card].references == 0 && cards[card].objects > 0)
+        die("a device was closed with %u objects that were not released", cards[card].objects);
+    return end(CUDA_OK);
+}
+
+unsigned stand_in_context_push(cuda_context context)
+{
+    begin();
+    if (!context || context_count == CONTEXTS_MAX)
+        die("a context is missing, or was never popped");
+    contexts[context_count++] = (struct card *)context;
+    return end(CUDA_OK);
+}
+
+unsigned stand_in_context_pop(cuda_context *context)
+{
+    if (context_count == 0)
+        die("a context was popped twice");
+    *context = (cuda_context)contexts[--context_count];
+    return CUDA_OK;
+}
+
+/* ---------- memory ---------- */
+
+static void *pointer_of(cuda_address address)
+{
+    return (void *)(uintptr_t)address; /* NOLINT(performance-no-int-to-ptr) */
+}
+
+static struct allocation *find_allocation(struct card *card, const void *start, size_t len,
+                                          bool is_pinned)
+{
+    for (struct allocation *a = LIST_FIRST(&card->allocations); a; a = LIST_NEXT(a, link))
+        if (a->is_pinned == is_pinned && guarded_contains(a->memory, start, len))
+            return a;
+    die("%zu bytes at %p are not within %s memory of this card", len, start,
+        is_pinned ? "pinned" : "global");
+}
+
+static unsigned allocate(void **out, size_t len, bool is_pinned)
+{
+    struct card *card = begin_on_card();
+    struct guarded memory;
+
+    if (card->is_lost)
+        return end_on_card(card);
+    if (len == 0)
+        return end(CUDA_INVALID_VALUE);
+    const bool fits = is_pinned || len <= card->total_len - card->used_len;
+    if (count_down(&card->allocations_left) || !fits || !guarded_open(&memory, len))
+        return end(CUDA_OUT_OF_MEMORY);
+    struct allocation *allocation = create(card, sizeof *allocation);
+    allocation->memory = memory;
+    allocation->is_pinned = is_pinned;
+    LIST_INSERT_HEAD(&card->allocations, allocation, link);
+    card->used_len += is_pinned ? 0 : len;
+    *out = memory.bytes;
+    return end(CUDA_OK);
+}
+
+static unsigned release(void *start, bool is_pinned)
+{
+    struct card *card = begin_on_card();
+    struct allocation *allocation = find_allocation(card, start, 1, is_pinned);
+
+    if (start != allocation->memory.bytes)
+        die("memory was freed by an address within it");
+    card->used_len -= is_pinned ? 0 : allocation->memory.len;
+    LIST_REMOVE(allocation, link);
+    guarded_close(&allocation->memory);
+    return destroy(card, allocation);
+}
+
+unsigned stand_in_memory_info(size_t *free_len, size_t *total_len)
+{
+    const struct card *card = begin_on_card();
+
+    *free_len = card->total_len - card->used_len;
+    *total_len = card->total_len;
+    return end_on_card(card);
+}
+
+unsigned stand_in_memory_allocate(cuda_address *address, size_t len)
+{
+    void *start = NULL;
+    const unsigned status = allocate(&start, len, false);
+
+    *address = (uintptr_t)start;
+    return status;
+}
+
+unsigned stand_in_memory_free(cuda_address address)
+{
+    return release(pointer_of(address), false);
+}
+
+unsigned stand_in_host_allocate(void **bytes, size_t len, unsigned flags)
+{
+    return flags == 0 ? allocate(bytes, len, true) : CUDA_INVALID_VALUE;
+}
+
+unsigned stand_in_host_free(void *bytes)
+{
+    return release(bytes, true);
+}
+
+/* ---------- streams and events ---------- */
+
+/* A lost card drops its work. */
+static void run_until(struct stream *stream, uint64_t position)
+{
+    struct card *card = stream->card;
+
+    for (; stream->finished < position; stream->finished++, card->queued--) {
+        struct work *work = STAILQ_FIRST(&stream->queue);
+
+        if (work->graph)
+            card->is_lost |= count_down(&card->launches_left);
+        if (!card->is_lost && work->graph)
+            graph_run(work->graph, card->has_wrong_bits);
+        else if (!card->is_lost)
+            memcpy(work->to, work->from, work->len);
+        STAILQ_REMOVE_HEAD(&stream->queue, link);
+        free(work);
+    }
+}
+
+static struct stream *stream_of(const struct card *card, cuda_stream handle)
+{
+    struct stream *stream = (struct stream *)handle;
+
+    if (!stream || stream->card != card)
+        die("a stream does not belong to the current context");
+    return stream;
+}
+
+static unsigned enqueue(struct card *card, cuda_stream handle, struct work work)
+{
+    struct stream *stream = stream_of(card, handle);
+    struct work *queued = allocate_or_die(1, sizeof *queued);
+
+    *queued = work;
+    STAILQ_INSERT_TAIL(&stream->queue, queued, link);
+    stream->added++;
+    card->queued++;
+    if (card->is_eager)
+        run_until(stream, stream->added);
+    return end_on_card(card);
+}
+
+unsigned stand_in_upload(cuda_address to, const void *from, size_t len, cuda_stream stream)
+{
+    struct card *card = begin_on_card();
+
+    find_allocation(card, pointer_of(to), len, false);
+    find_allocation(card, from, len, true);
+    return enqueue(card, stream, (struct work){.to = pointer_of(to), .from = from, .len = len});
+}
+
+unsigned stand_in_download(void *to, cuda_address from, size_t len, cuda_stream stream)
+{
+    struct card *card = begin_on_card();
+
+    find_allocation(card, to, len, true);
+    find_allocation(card, pointer_of(from), len, false);
+    return enqueue(card, stream, (struct work){.to = to, .from = pointer_of(from), .len = len});
+}
+
+unsigned stand_in_stream_create(cuda_stream *stream, unsigned flags)
+{
+    struct card *card = begin_on_card();
+
+    if (flags != CUDA_STREAM_NON_BLOCKING)
+        die("a stream would wait for the default stream, which other libraries use");
+    if (!card->is_lost) {
+        struct stream *created = create(card, sizeof *created);
+
+        created->card = card;
+        STAILQ_INIT(&created->queue);
+        *stream = (cuda_stream)created;
+    }
+    return end_on_card(card);
+}
+
+unsigned stand_in_stream_wait(cuda_stream stream)
+{
+    const struct card *card = begin_on_card();
+
+    run_until(stream_of(card, stream), stream_of(card, stream)->added);
+    return end_on_card(card);
+}
+
+unsigned stand_in_stream_destroy(cuda_stream stream)
+{
+    return destroy(begin_on_card(), stream);
+}
+
+unsigned stand_in_event_create(cuda_event *event, unsigned flags)
+{
+    struct card *card = begin_on_card();
+
+    if (!(flags & CUDA_EVENT_BLOCKING_SYNC))
+        die("a long wait for an event would keep a core busy");
+    if (!card->is_lost)
+        *event = create(card, sizeof(struct event));
+    return end_on_card(card);
+}
+
+unsigned stand_in_event_record(cuda_event event, cuda_stream stream)
+{
+    const struct card *card = begin_on_card();
+    struct stream *recording = stream_of(card, stream);
+
+    *(struct event *)event = (struct event){recording, recording->added};
+    return end_on_card(card);
+}
+
+/* Most waits end after a few polls, and some only in stand_in_event_wait.  As the number of polls
+ * varies, they do not count as calls. */
+unsigned stand_in_event_query(cuda_event event)
+{
+    enum { SLOW_EVERY = 16, READY_EVERY = 4 };
+    const struct event *polled = (const struct event *)event;
+
+    if (polled->stream && polled->position % SLOW_EVERY == SLOW_EVERY - 1)
+        return CUDA_NOT_READY;
+    begin();
+    const bool is_ready = random_below(READY_EVERY) == 0;
+    end(CUDA_OK);
+    return is_ready ? stand_in_event_wait(event) : CUDA_NOT_READY;
+}
+
+unsigned stand_in_event_wait(cuda_event event)
+{
+    const struct card *card = begin_on_card();
+    const struct event *awaited = (const struct event *)event;
+
+    if (awaited->stream)
+        run_until(awaited->stream, awaited->position);
+    return end_on_card(card);
+}
+
+unsigned stand_in_event_destroy(cuda_event event)
+{
+    return destroy(begin_on_card(), event);
+}
+
+/* ---------- modules and graphs ---------- */
+
+/* A module is a copy of its image, which is PTX, or in a build without PTX the kernel's name. */
+/* NOLINTNEXTLINE(readability-non-const-parameter) */
+unsigned stand_in_module_load(cuda_module *module, const void *image, unsigned option_count,
+                              unsigned *options, void **values)
+{
+    struct card *card = begin_on_card();
+    const size_t len = strlen(image) + 1;
+
+    (void)option_count, (void)options, (void)values;
+    if (!card->is_lost)
+        *module = memcpy(create(card, len), image, len);
+    return end_on_card(card);
+}
+
+unsigned stand_in_module_function(cuda_function *function, cuda_module module, const char *name)
+{
+    const struct card *card = begin_on_card();
+    const char *image = (const char *)module;
+    const struct host_kernel *kernel = launch_find_kernel(name);
+    char entry[128], bound[32];
+
+    if (!kernel)
+        die("there is no kernel %s; build the target stand_in again", name);
+    snprintf(entry, sizeof entry, ".entry %s(", name);
+    snprintf(bound, sizeof bound, ".maxntid %u\n", kernel->thread_count);
+    if (strcmp(image, name) != 0 && !(strstr(image, entry) && strstr(image, bound)))
+        die("the PTX of %s lacks its entry, or has a different number of threads", name);
+    *function = pointer_of((uintptr_t)kernel);
+    return end_on_card(card);
+}
+
+unsigned stand_in_module_unload(cuda_module module)
+{
+    return destroy(begin_on_card(), module);
+}
+
+unsigned stand_in_graph_create(cuda_graph *graph, unsigned flags)
+{
+    struct card *card = begin_on_card();
+
+    if (flags != 0)
+        return end(CUDA_INVALID_VALUE);
+    if (!card->is_lost) {
+        card->objects++;
+        *graph = (cuda_graph)graph_open();
+    }
+    return end_on_card(card);
+}
+
+static void check_limits(const struct host_kernel *kernel, const struct cuda_kernel_node *node)
+{
+    const unsigned *grid = node->grid, *block = node->block;
+
+    if (block[0] != kernel->thread_count || block[1] != 1 || block[2] != 1)
+        die("%s has %u threads, but declares %u", kernel->name, block[0], kernel->thread_count);
+    if (block[0] > THREADS_MAX || node->shared_len > SHARED_LEN_MAX ||
+        kernel->job_len > JOB_LEN_MAX) {
+        die("%s has too much for a card: %u threads, %u shared bytes and a job of %zu bytes",
+            kernel->name, block[0], node->shared_len, kernel->job_len);
+    }
+    const bool is_empty = grid[0] == 0 || grid[1] == 0 || grid[2] == 0;
+    if (is_empty || grid[0] > INT32_MAX || grid[1] > UINT16_MAX || grid[2] > UINT16_MAX)
+        die("%s has a grid of (%u, %u, %u)", kernel->name, grid[0], grid[1], grid[2]);
+}
+
+unsigned stand_in_graph_add_kernel(cuda_node *node, cuda_graph graph, const cuda_node *after,
+                                   size_t after_count, const struct cuda_kernel_node *kernel)
+{
+    struct card *card = begin_on_card();
+    const void *memory = pointer_of(*(const cuda_address *)kernel->arguments[0]);
+    struct host_launch launch = {.kernel = (const struct host_kernel *)kernel->function,
+                                 .grid = {kernel->grid[0], kernel->grid[1], kernel->grid[2]},
+                                 .shared_len = kernel->shared_len,
+                                 .memory = find_allocation(card, memory, 1, false)->memory};
+
+    check_limits(launch.kernel, kernel);
+    memcpy(launch.job, kernel->arguments[1], launch.kernel->job_len);
+    struct graph_node *added = graph_add((struct graph *)graph, &launch);
+    for (size_t i = 0; i < after_count; i++)
+        graph_add_edge((struct graph_node *)after[i], added);
+    *node = (cuda_node)added;
+    return end_on_card(card);
+}
+
+unsigned stand_in_graph_instantiate(cuda_executable *executable, cuda_graph graph,
+                                    unsigned long long flags)
+{
+    struct card *card = begin_on_card();
+
+    if (flags != 0)
+        return end(CUDA_INVALID_VALUE);
+    if (!card->is_lost) {
+        card->objects++;
+        graph_retain((struct graph *)graph);
+        *executable = (cuda_executable)graph;
+    }
+    return end_on_card(card);
+}
+
+unsigned stand_in_graph_destroy(cuda_graph graph)
+{
+    struct card *card = begin_on_card();
+
+    card->objects--;
+    graph_release((struct graph *)graph);
+    return end_on_card(card);
+}
+
+unsigned stand_in_executable_launch(cuda_executable executable, cuda_stream stream)
+{
+    return enqueue(begin_on_card(), stream, (struct work){.graph = (struct graph *)executable});
+}
+
+unsigned stand_in_executable_destroy(cuda_executable executable)
+{
+    struct card *card = begin_on_card();
+
+    graph_release((struct graph *)executable);
+    return destroy(card, NULL);
+}
