@@ -4,17 +4,14 @@
  * mean does.  Which ones depends on (seed, step, sample, layer, value) and not on the place of the
  * sample in the leaf: the same for any number of nodes.
  */
+#include "../../formulas/dropout.h"
 #include "../kernels/kernels.h"
 #include "../kernels/masks.h"
 #include "split.h"
 
-#include <math.h>
 #include <string.h>
 
 enum { ITEM_VALUES = 1024 }; /* their mask is applied while it is in the cache */
-
-/* Philox counters are shared by all uses of randomness in a run; these are dropout's. */
-static const uint64_t purpose_dropout = (uint64_t)0x6472 << 48;
 
 /* 0 for what is dropped, 1 / (1 - probability) for the others. */
 static size_t keep(const struct node *node, const struct tail *tail, size_t count)
@@ -31,8 +28,8 @@ static void drop_values(const void *arg, struct part part)
                         .stream = purpose_dropout | pass->batch->step,
                         .ids = pass->batch->ids,
                         .layer = pass->node->idx,
-                        .limit = (uint32_t)fmin(ceil(chance * 0x1p32), UINT32_MAX),
-                        .scale = (float)(1.0 / (1.0 - chance)),
+                        .limit = dropout_limit(chance),
+                        .scale = dropout_scale(chance),
                         .count = pass->count,
                         .mask = pass->keep};
 
