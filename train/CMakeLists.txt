@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
 #
 # The arithmetic of training on one node, without sockets.  No result depends on a clock.
-add_library(train STATIC buckets.c device_choice.c fold.c leaves.c optimizers.c replica.c rounds.c
+add_library(train STATIC buckets.c chosen_device.c device_choice.c fold.c leaves.c optimizers.c replica.c rounds.c
   loading.c local_steps.c round_rule.c samples.c staleness.c step_threads.c table_converter.c update.c
   exchange/all_reduce.c exchange/averaging.c exchange/exchange.c exchange/mail.c exchange/mailbox.c
   exchange/segment.c exchange/segment_tasks.c exchange/servers.c exchange/shares.c)

@@ -42,7 +42,7 @@ struct chosen_device {
 };
 
 /* For any choice but the CPU.  `auto` and `gpu` take the card that the fewest Gradwire processes of
- * this machine use, among those that open.  It fails as nn_device_open does; under `auto`,
+ * this machine use, among those that open.  It fails as nn_device_acquire does; under `auto`,
  * NN_EMISSING is not worth a message. */
 int chosen_device_open(struct chosen_device *out, struct device_choice choice,
                        struct nn_error *error);

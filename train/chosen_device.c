@@ -1,0 +1,169 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * Finds and opens the device of a choice.
+ *
+ * DESIGN: each card has places for its users, and a process claims the lowest place that is free on
+ * any card.  A claim is a read lock on one byte of the kernel's handle of the IPC namespace, as in
+ * cpu_group.c: all users can open that, no process can block another, and a lock ends with its
+ * process.  Without locks, every process takes the first card.
+ */
+#include <train/device_choice.h>
+
+#include <cluster/util/numbers.h>
+#include <cluster/util/text.h>
+#include <nn/internal/device.h>
+
+#include <fcntl.h>
+#include <unistd.h>
+
+enum { PLACES_MAX = 64, CLAIM_TRIES_MAX = 8 };
+
+/* The cards first ... end - 1. */
+struct cards {
+    uint32_t first, end;
+};
+
+static enum nn_device_kind kind_of(struct device_choice choice)
+{
+    return choice.kind == DEVICE_OPENCL ? NN_DEVICE_OPENCL : NN_DEVICE_CUDA;
+}
+
+/* Starts the message with the device's name. */
+static int fail(struct device_choice choice, int err, struct nn_error *error)
+{
+    const struct nn_error cause = *error;
+    char name[DEVICE_CHOICE_TEXT_MAX];
+
+    text_format(error->text, sizeof error->text, "%s: %s",
+                choice.kind == DEVICE_AUTO ? "gpu" : device_choice_text(choice, name), cause.text);
+    return err;
+}
+
+static int find_cards(struct cards *out, struct device_choice choice, struct nn_error *error)
+{
+    uint32_t count = 0;
+    const int err = nn_device_count(kind_of(choice), &count, error);
+
+    if (err < 0)
+        return err;
+    if (choice.idx >= count) {
+        *error = (struct nn_error){.key = ""};
+        text_format(error->text, sizeof error->text, "this machine has %u %s, numbered from 0",
+                    count, count == 1 ? "card" : "cards");
+        return NN_EMISSING;
+    }
+    const bool is_one = choice.has_idx || choice.kind == DEVICE_OPENCL;
+
+    *out = (struct cards){choice.idx, is_one ? choice.idx + 1 : min32(count, DEVICE_CARDS_MAX)};
+    return 0;
+}
+
+int device_choice_check(struct device_choice choice, struct nn_error *error)
+{
+    struct cards cards;
+
+    return choice.kind == DEVICE_CPU ? 0 : find_cards(&cards, choice, error);
+}
+
+static struct flock place_lock(short type, uint32_t card, uint32_t place)
+{
+    return (struct flock){.l_type = type,
+                          .l_whence = SEEK_SET,
+                          .l_start = (off_t)card * PLACES_MAX + place,
+                          .l_len = 1};
+}
+
+static void set_lock(int fd, short type, uint32_t card, uint32_t place)
+{
+    struct flock lock = place_lock(type, card, place);
+
+    fcntl(fd, F_OFD_SETLK, &lock);
+}
+
+static bool is_claimed_by_others(int fd, uint32_t card, uint32_t place)
+{
+    struct flock lock = place_lock(F_WRLCK, card, place);
+
+    return fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+}
+
+/* Read locks do not exclude each other, so two that claim at once both step back and try again. */
+static bool claim(int fd, uint32_t card, uint32_t place)
+{
+    for (int tries = 0; tries < CLAIM_TRIES_MAX && !is_claimed_by_others(fd, card, place);
+         tries++) {
+        set_lock(fd, F_RDLCK, card, place);
+        if (!is_claimed_by_others(fd, card, place))
+            return true;
+        set_lock(fd, F_UNLCK, card, place);
+    }
+    return false;
+}
+
+static int open_card(struct chosen_device *out, struct device_choice choice, uint32_t card,
+                     struct nn_error *error)
+{
+    const struct device_choice named = {.kind = DEVICE_GPU, .has_idx = true, .idx = card};
+    const struct device_choice exact = choice.kind == DEVICE_OPENCL ? choice : named;
+    const int err = nn_device_acquire(&out->device, kind_of(choice), card, error);
+
+    device_choice_text(exact, out->label);
+    return err < 0 ? fail(exact, err, error) : 0;
+}
+
+/* Any number of processes share the last place.  Of several failures it reports one of a card that
+ * could have served. */
+static int open_least_used(struct chosen_device *out, struct device_choice choice,
+                           struct cards cards, struct nn_error *error)
+{
+    bool has_failed[DEVICE_CARDS_MAX] = {false};
+    int err = NN_EMISSING;
+
+    for (uint32_t place = 0; place < PLACES_MAX; place++) {
+        for (uint32_t card = cards.first; card < cards.end; card++) {
+            if (has_failed[card] || (!claim(out->claim_fd, card, place) && place + 1 < PLACES_MAX))
+                continue;
+            struct nn_error why;
+            const int status = open_card(out, choice, card, &why);
+
+            if (status == 0)
+                return 0;
+            set_lock(out->claim_fd, F_UNLCK, card, place);
+            has_failed[card] = true;
+            if (err == NN_EMISSING) {
+                err = status;
+                *error = why;
+            }
+        }
+    }
+    return err;
+}
+
+int chosen_device_open(struct chosen_device *out, struct device_choice choice,
+                       struct nn_error *error)
+{
+    struct chosen_device chosen = {.claim_fd = -1};
+    struct cards cards;
+    int err = find_cards(&cards, choice, error);
+
+    if (err < 0)
+        return fail(choice, err, error);
+    if (choice.kind != DEVICE_OPENCL)
+        chosen.claim_fd = open("/proc/self/ns/ipc", O_RDONLY | O_CLOEXEC);
+    err = open_least_used(&chosen, choice, cards, error);
+    if (err == 0)
+        *out = chosen;
+    else if (chosen.claim_fd >= 0)
+        close(chosen.claim_fd);
+    return err;
+}
+
+void chosen_device_close(struct chosen_device *chosen)
+{
+    if (!chosen->device)
+        return;
+    nn_device_release(chosen->device);
+    if (chosen->claim_fd >= 0)
+        close(chosen->claim_fd);
+    chosen->device = NULL;
+}
