@@ -1,11 +1,27 @@
 # SPDX-License-Identifier: MIT
 #
-# Every back end against the scalar reference.
-add_executable(compare_backends EXCLUDE_FROM_ALL compare_backends.c backend_cpu.c backend_device.c
+# Every back end against the scalar reference.  compare_backends --help shows how to replay a seed.
+
+function(backends_options target)
+  target_include_directories(${target} PRIVATE ${PROJECT_SOURCE_DIR})
+  target_compile_definitions(${target} PRIVATE _POSIX_C_SOURCE=200809L)
+  target_compile_options(${target} PRIVATE -ffp-contract=off)
+  target_link_libraries(${target} PRIVATE nn gradwire_options m)
+endfunction()
+
+set(reference_sources conv.c dense.c elementwise.c loss.c network.c norms.c optimizer.c pools.c
+  softmax.c winograd.c)
+list(TRANSFORM reference_sources PREPEND ${PROJECT_SOURCE_DIR}/nn/src/reference/)
+add_library(nn_reference STATIC EXCLUDE_FROM_ALL ${reference_sources})
+backends_options(nn_reference)
+
+add_library(backends STATIC EXCLUDE_FROM_ALL backend_cpu.c backend_device.c backend_reference.c
   graphs.c host.c networks.c outcome.c workload.c)
-target_include_directories(compare_backends PRIVATE ${PROJECT_SOURCE_DIR})
-target_compile_definitions(compare_backends PRIVATE _POSIX_C_SOURCE=200809L)
-target_compile_options(compare_backends PRIVATE -ffp-contract=off)
-target_link_libraries(compare_backends PRIVATE nn gradwire_options Threads::Threads m)
+backends_options(backends)
+target_link_libraries(backends PRIVATE nn_reference)
+
+add_executable(compare_backends EXCLUDE_FROM_ALL compare_backends.c)
+backends_options(compare_backends)
+target_link_libraries(compare_backends PRIVATE backends Threads::Threads)
 set_target_properties(compare_backends PROPERTIES
   RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)

@@ -8,8 +8,12 @@
  */
 #include "workload.h"
 
+struct backend;
+struct host_engine;
+
 /* A back end at work on one workload. */
 struct runner {
+    const struct backend *backend;
     const struct workload *workload;
     struct nn_device *device; /* or NULL */
     void *context;            /* of the back end */
@@ -26,6 +30,9 @@ struct training {
 
 struct backend {
     const char *name;
+    const struct host_engine *engine; /* for the functions of host.h; or NULL */
+
+    /* Both may be NULL. */
     bool (*open)(struct runner *runner);
     void (*close)(struct runner *runner);
 
@@ -38,6 +45,9 @@ struct backend {
     bool (*train)(struct runner *runner, struct training *training);
 };
 
-extern const struct backend backend_cpu, backend_device;
+extern const struct backend backend_reference, backend_device;
+
+/* The CPU computes whole gradients on one thread, or packed ones as the nodes do. */
+extern const struct backend backend_cpu, backend_cpu_packed;
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /*
- * Checks a back end bit for bit on a list of seeded workloads.
+ * Checks a back end against the scalar reference, bit for bit, on a list of seeded workloads.
  *
  * Threads take seeds in turn and compute what is expected.  They share one device, which only one
  * of them uses at a time.
@@ -22,6 +22,7 @@ enum { THREADS_MAX = 256, FAILURES_SHOWN = 3, EXIT_USAGE = 2 };
 static const char usage[] =
     "usage: compare_backends [OPTION...]\n"
     "  --device NAME  cpu (the default), cuda or opencl\n"
+    "  --oracle NAME  reference (the default), or cpu, which is far faster\n"
     "  --list NAME    small (the default), large or networks\n"
     "  --seed N       the first seed; alone, the only one\n"
     "  --seeds N      how many (default 100)\n"
@@ -36,12 +37,15 @@ static const char *const list_names[LISTS] = {"small", "large", "networks"};
 static const char *const check_names[CHECKS] = {"gradient", "evaluate", "infer", "diverge",
                                                 "train"};
 
-enum { DEVICE_CPU = 2, DEVICES };
+enum { DEVICE_CPU = 2, DEVICES, ORACLES = 2 };
+
+static const char *const oracle_names[ORACLES] = {"reference", "cpu"};
+static const struct backend *const oracles[ORACLES] = {&backend_reference, &backend_cpu};
 
 struct settings {
     struct workload_options first;
     uint64_t seeds;
-    unsigned device, checks, threads;
+    unsigned device, oracle, checks, threads;
     bool is_verbose;
 };
 
@@ -102,21 +106,20 @@ static unsigned parse_kinds(char *text)
 
 static struct settings parse_settings(int argc, char **argv)
 {
-    static const struct option options[] = {{"device", required_argument, NULL, 'd'},
-                                            {"list", required_argument, NULL, 'l'},
-                                            {"seed", required_argument, NULL, 's'},
-                                            {"seeds", required_argument, NULL, 'n'},
-                                            {"kinds", required_argument, NULL, 'k'},
-                                            {"checks", required_argument, NULL, 'c'},
-                                            {"threads", required_argument, NULL, 't'},
-                                            {"verbose", no_argument, NULL, 'v'},
-                                            {NULL, 0, NULL, 0}};
+    static const struct option options[] = {
+        {"device", required_argument, NULL, 'd'}, {"oracle", required_argument, NULL, 'o'},
+        {"list", required_argument, NULL, 'l'},   {"seed", required_argument, NULL, 's'},
+        {"seeds", required_argument, NULL, 'n'},  {"kinds", required_argument, NULL, 'k'},
+        {"checks", required_argument, NULL, 'c'}, {"threads", required_argument, NULL, 't'},
+        {"verbose", no_argument, NULL, 'v'},      {NULL, 0, NULL, 0}};
     struct settings s = {.first.kinds = ~0u, .device = DEVICE_CPU, .checks = ~0u, .threads = 1};
     uint64_t default_seeds = 100;
 
     for (int option; (option = getopt_long(argc, argv, "", options, NULL)) != -1;) {
         if (option == 'd') {
             s.device = parse_name(optarg, device_names, DEVICES);
+        } else if (option == 'o') {
+            s.oracle = parse_name(optarg, oracle_names, ORACLES);
         } else if (option == 'l') {
             s.first.list = (enum workload_list)parse_name(optarg, list_names, LISTS);
         } else if (option == 's') {
@@ -200,8 +203,11 @@ static void check_seed(struct run *run, uint64_t seed)
         fflush(stdout);
         pthread_mutex_unlock(&run->output_lock);
     }
-    outcome_open(&expected, &backend_cpu, NULL, &workload, run->settings.checks);
-    check_backend(run, seed, run->device ? &backend_device : &backend_cpu, &workload, &expected);
+    outcome_open(&expected, oracles[run->settings.oracle], NULL, &workload, run->settings.checks);
+    if (run->device != NULL)
+        check_backend(run, seed, &backend_device, &workload, &expected);
+    else if (check_backend(run, seed, &backend_cpu, &workload, &expected))
+        check_backend(run, seed, &backend_cpu_packed, &workload, &expected);
     outcome_close(&expected);
     workload_close(&workload);
 }
@@ -226,7 +232,7 @@ int main(int argc, char **argv)
     struct nn_error error;
 
     if (settings->device != DEVICE_CPU &&
-        nn_device_open(&run.device, (enum nn_device_kind)settings->device, 0, &error) < 0) {
+        nn_device_acquire(&run.device, (enum nn_device_kind)settings->device, 0, &error) < 0) {
         fprintf(stderr, "%s: %s\n", device_names[settings->device], error.text);
         return EXIT_FAILURE;
     }
@@ -238,6 +244,6 @@ int main(int argc, char **argv)
     printf("%" PRIu64 " of %" PRIu64 " seeds differ on %s\n", run.failures, settings->seeds,
            run.device ? nn_device_report(run.device).name : nn_isa());
     if (run.device != NULL)
-        nn_device_free(run.device);
+        nn_device_release(run.device);
     return run.failures == 0 ? EXIT_SUCCESS : EXIT_FAILURE;
 }

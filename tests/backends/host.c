@@ -43,7 +43,8 @@ static size_t leaf_samples(uint64_t samples, uint32_t leaf, size_t idx)
     return left < leaf ? (size_t)left : leaf;
 }
 
-struct leaves leaves_of_share(const struct workload *workload, const struct nn_share *share)
+/* In the order of the epoch, and augmented. */
+static struct leaves leaves_of_share(const struct workload *workload, const struct nn_share *share)
 {
     const struct nn_executor_config *config = &workload->config;
     struct leaves leaves = leaves_open(leaves_in(share->count, config->leaf));
@@ -64,7 +65,7 @@ struct leaves leaves_of_share(const struct workload *workload, const struct nn_s
     return leaves;
 }
 
-struct leaves leaves_of_test(const struct workload *workload)
+static struct leaves leaves_of_test(const struct workload *workload)
 {
     const uint32_t size = workload->config.test_leaf;
     struct leaves leaves = leaves_open(leaves_in(workload->test_count, size));
@@ -81,7 +82,7 @@ struct leaves leaves_of_test(const struct workload *workload)
     return leaves;
 }
 
-void leaves_free(struct leaves *leaves)
+static void leaves_free(struct leaves *leaves)
 {
     for (size_t leaf = 0; leaf < leaves->count; leaf++) {
         void **arrays = leaves->memory + leaf * ARRAYS;
@@ -95,49 +96,68 @@ void leaves_free(struct leaves *leaves)
     free(leaves->batches);
 }
 
-void transpose(float *to, const float *from, size_t rows, size_t cols)
-{
-    for (size_t row = 0; row < rows; row++) {
-        for (size_t col = 0; col < cols; col++)
-            to[col * rows + row] = from[row * cols + col];
-    }
-}
-
-void host_gradient(const struct host_engine *engine, struct runner *runner,
-                   const struct nn_share *share, const float *weights, float *grad,
-                   struct nn_result *results)
+/* The first result is not finite if the sum is not. */
+static void sum_share(struct runner *runner, const struct nn_share *share, const float *weights,
+                      float *grad, struct nn_result *results)
 {
     struct leaves leaves = leaves_of_share(runner->workload, share);
 
-    engine->sum(runner, weights, &leaves, grad, results);
+    runner->backend->engine->sum(runner, weights, &leaves, grad, results);
     results[0].finite &= nn_all_finite(grad, nn_model_parameters(runner->workload->model));
     leaves_free(&leaves);
 }
 
+bool host_gradient(struct runner *runner, const float *weights, float *grad,
+                   struct nn_result *results)
+{
+    sum_share(runner, &runner->workload->share, weights, grad, results);
+    return true;
+}
+
+bool host_evaluate(struct runner *runner, struct nn_result *results, float *outputs)
+{
+    const struct workload *w = runner->workload;
+    const size_t width = nn_model_outputs(w->model);
+    struct leaves leaves = leaves_of_test(w);
+    float *side_by_side = must_floats(width * w->config.test_leaf);
+
+    for (size_t leaf = 0; leaf < leaves.count; leaf++) {
+        const struct nn_batch *batch = &leaves.batches[leaf];
+
+        results[leaf] = runner->backend->engine->evaluate_leaf(runner, batch, side_by_side);
+        for (size_t i = 0; i < batch->count * width; i++)
+            *outputs++ = side_by_side[i % width * batch->count + i / width];
+    }
+    nn_floats_free(side_by_side);
+    leaves_free(&leaves);
+    return true;
+}
+
 /* Returns whether the losses, the gradient and the new weights are finite. */
-static bool take_step(const struct host_engine *engine, struct runner *runner,
-                      const struct nn_step *step, struct training *training, float *grad)
+static bool take_step(struct runner *runner, const struct nn_step *step, struct training *training,
+                      float *grad)
 {
     const size_t parameters = nn_model_parameters(runner->workload->model);
 
-    host_gradient(engine, runner, &step->share, training->weights, grad, step->results);
+    sum_share(runner, &step->share, training->weights, grad, step->results);
     for (size_t i = 0; i < leaves_in(step->share.count, runner->workload->config.leaf); i++) {
         if (!step->results[i].finite)
             return false;
     }
-    engine->update(runner, step, grad, training);
+    runner->backend->engine->update(runner, step, grad, training);
     if (step->hash != NULL)
         *step->hash = nn_hash64(training->weights, parameters * sizeof(float));
     return nn_all_finite(training->weights, parameters);
 }
 
-void host_train(const struct host_engine *engine, struct runner *runner, struct training *training)
+bool host_train(struct runner *runner, struct training *training)
 {
     float *grad = must_floats(nn_model_parameters(runner->workload->model));
 
     training->finite = 0;
     while (training->finite < training->count &&
-           take_step(engine, runner, &training->steps[training->finite], training, grad))
+           take_step(runner, &training->steps[training->finite], training, grad))
         training->finite++;
     nn_floats_free(grad);
+    return true;
 }

@@ -14,14 +14,6 @@ struct leaves {
     void **memory; /* of the batches' arrays */
 };
 
-/* Training samples, in the epoch's order and augmented. */
-struct leaves leaves_of_share(const struct workload *workload, const struct nn_share *share);
-struct leaves leaves_of_test(const struct workload *workload);
-void leaves_free(struct leaves *leaves);
-
-/* Copies (rows, cols) to (cols, rows). */
-void transpose(float *to, const float *from, size_t rows, size_t cols);
-
 struct host_engine {
     /* The tree sum of the leaves' gradients. */
     void (*sum)(struct runner *runner, const float *weights, const struct leaves *leaves,
@@ -29,12 +21,15 @@ struct host_engine {
     /* The proximal term and the optimizer. */
     void (*update)(struct runner *runner, const struct nn_step *step, float *grad,
                    struct training *training);
+    /* The outputs are (outputs, count). */
+    struct nn_result (*evaluate_leaf)(struct runner *runner, const struct nn_batch *batch,
+                                      float *outputs);
 };
 
-/* The first result is not finite if the sum is not. */
-void host_gradient(const struct host_engine *engine, struct runner *runner,
-                   const struct nn_share *share, const float *weights, float *grad,
+/* Members of a struct backend that has an engine. */
+bool host_gradient(struct runner *runner, const float *weights, float *grad,
                    struct nn_result *results);
-void host_train(const struct host_engine *engine, struct runner *runner, struct training *training);
+bool host_evaluate(struct runner *runner, struct nn_result *results, float *outputs);
+bool host_train(struct runner *runner, struct training *training);
 
 #endif

@@ -125,7 +125,7 @@ void outcome_open(struct outcome *out, const struct backend *backend, struct nn_
 {
     const struct workload *w = workload;
     const size_t outputs = nn_model_outputs(w->model);
-    struct runner runner = {.workload = w, .device = device};
+    struct runner runner = {.backend = backend, .workload = w, .device = device};
     struct nn_step steps[WORKLOAD_STEPS_MAX];
 
     *out = (struct outcome){.checks = checks,
@@ -135,7 +135,7 @@ void outcome_open(struct outcome *out, const struct backend *backend, struct nn_
                             .test_outputs = poisoned_floats(w->test_count * outputs),
                             .predictions = poisoned_floats(w->sample_count * outputs)};
     trained_open(&out->trained, w, steps);
-    const bool is_open = backend->open(&runner);
+    const bool is_open = backend->open == NULL || backend->open(&runner);
     bool ok = is_open;
 
     if (ok && has(out, CHECK_GRADIENT))
@@ -148,7 +148,7 @@ void outcome_open(struct outcome *out, const struct backend *backend, struct nn_
         ok = diverge(out, backend, &runner);
     if (ok && has(out, CHECK_TRAIN))
         ok = train(backend, &runner, steps, w->step_count, &out->trained);
-    if (is_open)
+    if (is_open && backend->close != NULL)
         backend->close(&runner);
     if (!ok)
         snprintf(out->error.text, sizeof out->error.text, "failed: %.400s", runner.error.text);

@@ -4,8 +4,8 @@
 #include "graphs.h"
 #include "must.h"
 #include "networks.h"
+#include "nn/src/dataset/packed.h"
 #include "nn/src/model/model.h"
-#include "nn/src/readers/data/packed.h"
 
 #include <nn/tuning.h>
 
