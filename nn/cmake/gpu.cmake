@@ -19,7 +19,7 @@ if(NN_CLANG AND NN_PTX)
 endif()
 
 # AUTO spends the time only where the result is used: on a machine with a card, in a Python package,
-# and in a build whose tests check it.
+# and in a build whose tests check it.  tools/lib.sh looks for a card in the same way.
 set(has_ptx OFF)
 if(NN_PTX STREQUAL "AUTO")
   if(EXISTS /dev/nvidiactl OR EXISTS /proc/driver/nvidia OR EXISTS /usr/lib/wsl/lib/libcuda.so.1

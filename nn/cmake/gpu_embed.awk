@@ -101,7 +101,7 @@ $1 == "//" && $2 == "bounds" {
     in_entry = 1
 }
 
-{ check_arithmetic($1) }
+{ check_arithmetic($1 ~ /^@/ ? $2 : $1) }
 
 !in_entry {
     declarations = declarations quoted($0) "\n"

@@ -81,8 +81,15 @@ gradwire_test(NAME test_driver SOURCES test_driver.c LIBS test_drivers)
 gradwire_use_stand_in(test_driver)
 gradwire_program_test(NAME test_driver_opencl PROGRAM test_driver ARGS opencl LABELS integration)
 
+gradwire_script_test(NAME gpu_embed LABELS checks quick COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/embed)
+
 gradwire_test(NAME test_stand_in SOURCES test_stand_in.c LIBS test_drivers)
 gradwire_use_stand_in(test_stand_in ONLY)
+
+find_program(PTXAS ptxas PATHS /usr/local/cuda/bin)
+if(PTXAS AND NN_HAS_PTX)
+  gradwire_test(NAME test_ptx SOURCES test_ptx.c LIBS nn ARGS ${PTXAS} LABELS long TIMEOUT 120)
+endif()
 
 find_path(CUDA_HEADERS cudaTypedefs.h PATHS /usr/local/cuda/include)
 if(CUDA_HEADERS AND NOT CMAKE_CROSSCOMPILING)
