@@ -40,7 +40,7 @@ static const char *const allowed[] = {
     /* Where this machine has its programs, libraries and devices. */
     "PATH", "TMPDIR", "LD_LIBRARY_PATH", "LIBRARY_PATH", "CPATH", "C_INCLUDE_PATH", "CC", "CXX",
     "PKG_CONFIG_*", "CMAKE_PREFIX_PATH", "PYENV_VERSION", "PYTHONPYCACHEPREFIX", "GRADWIRE_PYTHON",
-    "CUDA_VISIBLE_DEVICES",
+    "CUDA_VISIBLE_DEVICES", "CUDA_CACHE_PATH",
     /* cmake/tests.cmake sets these for every test. */
     "GRADWIRE_BIN", "GRADWIRE_SOURCE", "GRADWIRE_CACHE", "ORT_DISABLE_TELEMETRY",
     /* Settings of Check, the sanitizers and the tests themselves. */

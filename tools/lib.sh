@@ -54,6 +54,11 @@ is_installed() {
     [ "$(dpkg-query -W -f='${db:Status-Status}' "$1" 2>/dev/null)" = installed ]
 }
 
+# has_nvidia_card: nn/cmake/gpu.cmake looks for the same files.  The last is WSL's.
+has_nvidia_card() {
+    [ -e /dev/nvidiactl ] || [ -e /proc/driver/nvidia ] || [ -e /usr/lib/wsl/lib/libcuda.so.1 ]
+}
+
 # has_shared NAMES: whether the linker finds one of these shared libraries.
 has_shared() {
     local name
