@@ -90,6 +90,8 @@ def check_contents(work, debs):
         check(filecmp.cmp(usr / f"share/doc/{name}/copyright", ROOT / "LICENSE"), f"{name}: licence")
         check(not packaged & files(usr), f"in two packages: {packaged & files(usr)}")
         packaged |= files(usr)
+    node = (work / "gradwire/usr/bin/gradwire-node").read_bytes()
+    check(b".target sm_80" in node, "gradwire-node lacks the kernels for NVIDIA's cards")
     run("cmake", "--install", BIN.parent, "--prefix", work / "prefix")
     differing = packaged ^ files(work / "prefix")
     check(not differing, f"cpack and cmake --install differ in {differing}")

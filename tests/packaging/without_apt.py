@@ -19,6 +19,7 @@ def quickstart(*hidden):
                 (path / tool).symlink_to(shutil.which(tool))
         hide = f'case $2 in {"|".join(("none", *hidden))}) exit 1;; esac'
         for tool, text in (("cmake", f"exit {BUILDING}"), ("cc", f'exec {shutil.which("cc")} "$@"'),
+                           ("clang", "exit 0"),  # a machine with a card is asked for it
                            ("pkg-config", f'{hide}; exec {shutil.which("pkg-config")} "$@"')):
             (path / tool).write_text(f"#!/bin/sh\n{text}\n")
             (path / tool).chmod(0o755)
