@@ -37,6 +37,12 @@ INLINE void smooth_targets(float targets[STRIP_DEPTH], GLOBAL const float *memor
         targets[k] *= job.rest * (strip_row(s, first, k) == label ? 1.0f : 0.0f) + job.spread;
 }
 
+INLINE double add_widened(double total, SHARED const float *terms, uint32_t count)
+{
+    STRIP_ADD(total, double, terms, count, STRIP_WIDTH);
+    return total;
+}
+
 /* Part i returns sum i: that of the powers, of target times output, or of the targets. */
 INLINE double entropy_sums(GLOBAL const float *memory, SHARED float *shared, struct loss_job job,
                            struct strip s, uint32_t label, float largest)
@@ -57,10 +63,8 @@ INLINE double entropy_sums(GLOBAL const float *memory, SHARED float *shared, str
                 approx_exp(&powers[k]);
         }
         strip_publish(shared, terms, ENTROPY_PLANES);
-        if (s.part < ENTROPY_PLANES) {
-            STRIP_ADD(total, double, strip_terms(shared, s.part), strip_chunk_rows(s, first),
-                      STRIP_WIDTH);
-        }
+        if (s.part < ENTROPY_PLANES)
+            total = add_widened(total, strip_terms(shared, s.part), strip_chunk_rows(s, first));
     }
     return total;
 }
