@@ -58,8 +58,8 @@ HOT vec update_vector(enum nn_optim_kind kind, const struct step *s, const struc
     return p.weight;
 }
 
-static bool update(enum nn_optim_kind kind, const struct step *step, struct step_vectors vectors,
-                   size_t count)
+HOT bool update_all(enum nn_optim_kind kind, const struct step *step, struct step_vectors vectors,
+                    size_t count)
 {
     const struct step s = *step;
     vec check = vec_all(0.0f); /* 0 times a weight is NaN unless the weight is finite */
@@ -75,6 +75,21 @@ static bool update(enum nn_optim_kind kind, const struct step *step, struct step
     for (size_t lane = 0; lane < VEC; lane++)
         finite &= check[lane] == 0.0f;
     return finite;
+}
+
+/* Each kind gets a loop without branches. */
+static bool update(enum nn_optim_kind kind, const struct step *step, struct step_vectors vectors,
+                   size_t count)
+{
+    if (kind == NN_SGD)
+        return update_all(NN_SGD, step, vectors, count);
+    if (kind == NN_MOMENTUM)
+        return update_all(NN_MOMENTUM, step, vectors, count);
+    if (kind == NN_NESTEROV)
+        return update_all(NN_NESTEROV, step, vectors, count);
+    if (kind == NN_RMSPROP)
+        return update_all(NN_RMSPROP, step, vectors, count);
+    return update_all(NN_ADAM, step, vectors, count); /* AdamW differs only in its factors */
 }
 
 static inline void add_products(dot_sums *sums, const float *x, const float *y)
