@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: MIT
 #
-# Compatibility with the releases from 0.1.0 to 0.8.0; see README.md.
+# Compatibility with the releases from 0.1.0 to 0.9.0; see README.md.
 function(compat_test case)
   gradwire_script_test(NAME compat_${case} TIMEOUT 180 LABELS compat ${ARGN}
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/check.py ${PROJECT_BINARY_DIR} ${case})
@@ -14,13 +14,14 @@ endfunction()
 foreach(case configs resume edges finished_run matmul cluster exit_codes strategies strategies_on_nodes
     resume_workers replay federated preprocessing status fast_math robust_preprocessing
     image_preprocessing init_settings resume_servers product_status matmul_0_5_0
-    nearest decision_log resume_auto_0_7_0 predicted_bits served_bits unfinished_searches_0_8_0
-    old_tilings stopped_runs guessed_encodings initializers federated_sites)
+    nearest decision_log resume_auto_0_7_0 predicted_bits served_bits unfinished_searches_0_9_0
+    old_tilings stopped_fast_math stopped_runs_0_9_0 guessed_encodings initializers
+    federated_sites_0_9_0)
   compat_test(${case} e2e)
 endforeach()
-# The model of resume_auto_0_8_0 is slow enough for that release to take local steps.
+# The runs of resume_auto_0_8_0 and resume_auto_0_9_0 are slow enough for those releases to take local steps.
 foreach(case unfinished_searches unfinished_searches_0_7_0 resume_auto resume_auto_0_6_0
-    resume_auto_0_8_0 node_cache)
+    resume_auto_0_8_0 resume_auto_0_9_0 node_cache unfinished_searches_0_8_0 stopped_runs federated_sites)
   compat_test(${case} e2e long)
 endforeach()
 gradwire_script_test(NAME compat_formats TIMEOUT 180 LABELS compat e2e
@@ -43,8 +44,9 @@ gradwire_label("quick;${matrix_folders}" compat_matmul)
 if(NOT GRADWIRE_SANITIZE)
   # Where several releases have the same case, the gate runs that of the newest.
   foreach(case libgradwire python search_service link_traces matrix_service signatures
-      blocking_rdt released_peer tickets_0_8_0 elastic_c_0_8_0 group_directory_0_8_0
-      stored_status_0_8_0 unfinished_products_0_8_0 flags node_cache_0_8_0 pool_machines frames)
+      blocking_rdt released_peer tickets_0_9_0 elastic_c_0_9_0 group_directory_0_9_0
+      stored_status_0_9_0 unfinished_products_0_9_0 flags node_cache_0_9_0 pool_machines_0_9_0
+      frames_0_9_0 finished_models)
     compat_test(${case} e2e)
   endforeach()
   gradwire_script_test(NAME compat_group_formats TIMEOUT 180 LABELS compat e2e
@@ -57,7 +59,9 @@ if(NOT GRADWIRE_SANITIZE)
       tickets_0_4_0 unfinished_products stored_status_0_5_0 tickets_0_5_0 elastic_c_0_5_0
       group_directory_0_5_0 tickets_0_6_0 elastic_c_0_6_0 group_directory_0_6_0 stored_status_0_6_0
       unfinished_products_0_6_0 frames_0_6_0 tickets_0_7_0 elastic_c_0_7_0 group_directory_0_7_0
-      stored_status_0_7_0 unfinished_products_0_7_0 builtin_pool)
+      stored_status_0_7_0 unfinished_products_0_7_0 builtin_pool tickets_0_8_0 elastic_c_0_8_0
+      group_directory_0_8_0 stored_status_0_8_0 unfinished_products_0_8_0 node_cache_0_8_0 pool_machines
+      frames)
     compat_test(${case} e2e long)
   endforeach()
   foreach(case interrupted_products interrupted_searches untouched_stores)
@@ -67,13 +71,13 @@ if(NOT GRADWIRE_SANITIZE)
   gradwire_script_test(NAME compat_journal_added_options TIMEOUT 300 LABELS compat pytorch
     COMMAND tests/python/with-torch ${CMAKE_CURRENT_SOURCE_DIR}/journal_migration.py ${PROJECT_BINARY_DIR}
       added_options)
-  compat_torch_test(estimators_0_8_0 pytorch)
+  compat_torch_test(estimators_0_9_0 pytorch)
   compat_torch_test(stopped_workbook pytorch)
-  foreach(case pytorch elastic_0_8_0 run_and_join_0_8_0)
+  foreach(case pytorch elastic_0_9_0 run_and_join_0_9_0)
     compat_torch_test(${case} pytorch imports_torch)
   endforeach()
-  foreach(case finetune_nf4_0_5_0 finetune_elastic_0_8_0 finetune_split_0_8_0 trainer_0_8_0
-      split_0_8_0)
+  foreach(case finetune_nf4_0_5_0 finetune_elastic_0_9_0 finetune_split_0_9_0 trainer_0_9_0
+      split_0_9_0)
     compat_torch_test(${case} pytorch imports_transformers)
   endforeach()
   foreach(case elastic split finetune_elastic finetune_split finetune_nf4 run_and_join trainer
@@ -84,7 +88,9 @@ if(NOT GRADWIRE_SANITIZE)
       pending_answers pool_0_6_0 finetune_elastic_0_6_0 finetune_split_0_6_0 elastic_0_6_0
       run_and_join_0_6_0 trainer_0_6_0 split_0_6_0 pool_0_7_0 estimators elastic_0_7_0
       run_and_join_0_7_0 finetune_elastic_0_7_0 finetune_split_0_7_0 trainer_0_7_0 split_0_7_0
-      pool_0_8_0 held_out_0_8_0 diloco_state)
+      pool_0_8_0 held_out_0_8_0 diloco_state estimators_0_8_0 elastic_0_8_0 run_and_join_0_8_0
+      finetune_elastic_0_8_0 finetune_split_0_8_0 trainer_0_8_0 split_0_8_0 pool_0_9_0 held_out_0_9_0
+      diloco_state_0_9_0)
     compat_torch_test(${case} integration)
   endforeach()
 endif()

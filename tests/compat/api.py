@@ -3,10 +3,8 @@
 import re
 
 MAY_GROW = {"NN_KINDS", "NN_LOSSES", "RDT_CC_MAX"}
-# The changelog gives the upgrade step for each of these.
-REMOVED = {"nn_matmul", "nn_combine", "nn_npy_shape", "nn_operand_open", "nn_dataset_read_table",
-           "nn_dataset_read_table_targets", "nn_combination", "nn_operand"}
-RENAMED = {"GRADWIRE_MODE_AUTO": "GRADWIRE_MODE_DEFAULT"}  # A program that sets no mode must get no rounds.
+# Functions, structs and fields.  The changelog gives the upgrade step for each of these.
+REMOVED = {"math_0_8"}
 
 
 def declarations(header):
@@ -24,7 +22,16 @@ def constants(text):
     for body in re.findall(r"^enum \w* ?\{(.*?)\};", text, re.M | re.S):
         yield "enum {" + re.sub(r"\b(?=RDT_|NN_|GRADWIRE_)", "OLD_", body) + "};"
         for name in re.findall(r"\b(?:RDT|NN|GRADWIRE)_\w+", body):
-            yield require(f"(int){RENAMED.get(name, name)} {'>=' if name in MAY_GROW else '=='} (int)OLD_{name}")
+            yield require(f"(int){name} {'>=' if name in MAY_GROW else '=='} (int)OLD_{name}")
+
+
+def field_names(body):
+    """An array of unnamed structs gives the fields of its second element, whose offsets show its size too."""
+    unnamed = r"struct \{(.*?)\} (\w+)\[\w+\];"
+    for inner, array in re.findall(unnamed, body, re.S):
+        yield from (f"{array}[1].{name}" for name in field_names(inner))
+    plain = re.sub(rf"{unnamed}|\[\w+\]|\)\(.*?\)", "", body, flags=re.S)  # without array sizes and parameter lists
+    yield from re.findall(r"(\w+)[,;]", plain)
 
 
 def fields(text):
@@ -32,8 +39,9 @@ def fields(text):
         if name in REMOVED:
             continue
         yield f"extern struct old_{name} {{{body}}} old_{name}; extern struct {name} new_{name};"
-        plain = re.sub(r"\[\w+\]|\)\(.*?\)", "", body, flags=re.S)  # without array sizes and parameter lists
-        for field in re.findall(r"(\w+)[,;]", plain):
+        for field in field_names(body):
+            if field in REMOVED:
+                continue
             yield require(f"offsetof(struct {name}, {field}) == offsetof(struct old_{name}, {field})")
             yield require(f"_Generic(&new_{name}.{field}, __typeof__(&old_{name}.{field}): 1, default: 0)")
 

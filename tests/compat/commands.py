@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Cases of releases 0.3.0 to 0.8.0 that run the `gradwire` command and a Trainer script as a user does."""
+"""Cases of releases 0.3.0 to 0.9.0 that run the `gradwire` command and a Trainer script as a user does."""
 import hashlib
 import json
 import os
@@ -33,7 +33,8 @@ FINETUNE_0_4_0 = {
 }
 FINETUNE_0_6_0 = {name: FINETUNE_0_4_0[name] for name in ("elastic", "split")}
 FINETUNE_ARGUMENTS = {"0.3.0": FINETUNE_0_3_0, "0.4.0": FINETUNE_0_4_0, "0.5.0": FINETUNE_0_4_0,
-                      "0.6.0": FINETUNE_0_6_0, "0.7.0": FINETUNE_0_6_0, "0.8.0": FINETUNE_0_6_0}
+                      "0.6.0": FINETUNE_0_6_0, "0.7.0": FINETUNE_0_6_0, "0.8.0": FINETUNE_0_6_0,
+                      "0.9.0": FINETUNE_0_6_0}
 LISTED_FLAG = r"^  (?:-\w, )?(--?[\w-]+)"
 HOST_FLAGS = ("--nodes 2 --out out --listen :7171 --address localhost --address [::1]:7000 --pool lab-1 --http :8080 "
               "--http-token-file token --grace 5 --use-all-nodes --new-ticket --skip-absent")

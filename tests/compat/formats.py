@@ -349,7 +349,7 @@ CASES = (
 def main():
     cases = {case.__name__: case for case in CASES}
     for name in sys.argv[2:] or cases:
-        with Workspace(SOURCE, pathlib.Path(sys.argv[1]).resolve(), ("0.5.0", "0.6.0", "0.7.0")) as work:
+        with Workspace(SOURCE, pathlib.Path(sys.argv[1]).resolve(), ("0.5.0", "0.6.0", "0.7.0", "0.9.0")) as work:
             cases[name](work)
         print(f"{name}: ok", flush=True)
 

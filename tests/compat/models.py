@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: MIT
-"""Cases of release ed2dce32 about built-in models: fast math, `init`, saved preprocessing and the estimators."""
+"""Cases about built-in models: fast math, `init`, saved preprocessing and models, and the estimators."""
 import json
 import os
+import sys
 
 from cases import shape
 from programs import run_python
@@ -77,6 +78,10 @@ def init_settings(work):
         config = json.loads(work.text(f"run{index}/config.json"))
         seen[variant] = {"input": config["model"]["input"], "samples": trained(work, f"run{index}")["samples"]}
     return seen
+
+
+def finished_models(work, *arguments):
+    return run_python(work, sys.executable, "finished_models.py", *arguments)
 
 
 def estimators(work, *arguments, release="ed2dce32"):

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""The cases of releases 0.7.0 and 0.8.0 on what stays between built-in jobs: a node's cache, and a pool."""
+"""The cases of releases 0.7.0 to 0.9.0 on what stays between built-in jobs: a node's cache, and a pool."""
 
 import hashlib
 import json
@@ -83,8 +83,8 @@ def node_cache(work: Workspace, release: str = "0.7.0") -> dict[str, Any]:
     return seen
 
 
-def node_cache_0_8_0(work: Workspace) -> dict[str, Any]:
-    node_cache(work, "0.8.0")
+def cache_of_service(work: Workspace, release: str) -> dict[str, Any]:
+    node_cache(work, release)
     seen = serve_with_cache(work)
     assert not seen["was_sent"], "the service's node did not use its cache"
     return seen
@@ -104,11 +104,11 @@ def builtin_pool(work: Workspace) -> dict[str, Any]:
     return {"sha256": digest(work, "pool.npz"), "exit_code_of_join": commands.exit_code(joiner)}
 
 
-def pool_machines(work: Workspace) -> dict[str, Any]:
+def pool_machines(work: Workspace, release: str = "0.8.0") -> dict[str, Any]:
     """The pool's last job missed its one machine, which then joins the next with the ticket from the pool's file."""
     write_inputs(work)
     for folder in ("state", "cache"):
-        unfinished.restore(work, f"0.8.0/pool_machines/{folder}", work.path / folder)
+        unfinished.restore(work, f"{release}/pool_machines/{folder}", work.path / folder)
     port, ticket_file = free_port(), work.path / POOL / "ticket"
     unfinished.move_pool_to_port(work.path / POOL, port)
     ticket = unfinished.with_port(ticket_file.read_text().strip(), port)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""The cases of releases 0.5.0 to 0.8.0 on matrix products."""
+"""The cases of releases 0.5.0 to 0.9.0 on matrix products."""
 
 import dataclasses
 import lzma

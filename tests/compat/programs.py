@@ -89,8 +89,8 @@ def signatures(work):
     return run_python(work, sys.executable, "signatures.py", "matmul", "nearest")
 
 
-def diloco_state(work, *arguments):
-    return run_python(work, os.environ["GRADWIRE_PYTHON"], "diloco_state.py", *arguments)
+def diloco_state(work, *arguments, release="0.8.0"):
+    return run_python(work, os.environ["GRADWIRE_PYTHON"], "diloco_state.py", release, *arguments)
 
 
 def pytorch(work, *arguments):

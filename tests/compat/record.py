@@ -361,7 +361,7 @@ def together(member, *commands):
 
 
 def write_groups(work, version):
-    member = groups.member_program(work, version)
+    member = groups.member_program(work)
     (work.path / version / "progress").mkdir()
     for mode in groups.MODES:
         member(mode, "-", "stop", f"{version}/progress/{mode}")
@@ -535,7 +535,7 @@ def write_products(release, version):
     with Workspace(release, release / "build") as work:
         for name, product in products.stored_by(version).items():
             elements = max(product.write_inputs(work).size, np.prod(product.a))
-            slowness = 1000 if version == "0.8.0" else 200  # That release packs small integers.
+            slowness = 1000 if version in ("0.8.0", "0.9.0") else 200  # Those releases pack small integers.
             command = f"{product.command(name)} --impair rate={elements // slowness}kbit"
             write_partial(work, command, f"{name}.npy", f"{version}/products/{name}")
 
@@ -545,6 +545,8 @@ def write_auto(release, version):
     shutil.rmtree(FIXTURES / run, ignore_errors=True)
     with Workspace(release, release / "build") as work:
         source = strategies.arguments(f"{strategies.ADAPTIVE['auto_adam'][0]} epochs=5")
+        if version == "0.9.0":
+            source += f" {strategies.write_repeated_samples(work)} --set train.epochs=1 --set train.batch=8"
         # Each layer enlarges the image, which makes a step slow and keeps the checkpoint small.
         kernel = 17 if version == "0.8.0" else 9
         enlarging = [{"conv": 1, "kernel": kernel, "pad": kernel - 1}, "tanh"]
@@ -606,7 +608,7 @@ def store(work, directory, fixture):
 
 def write_frames(release, version):
     with Workspace(release, release / "build") as work:
-        programs.run_python(work, os.environ["GRADWIRE_PYTHON"], "frames.py", "save")
+        programs.run_python(work, os.environ["GRADWIRE_PYTHON"], "frames.py", version, "save")
         store(work, "frames", f"{version}/frames")
 
 
@@ -696,6 +698,17 @@ def interrupt(work, processes, run, steps):
         commands.exit_code(node)
 
 
+def stop_and_store(work, version, name, command, steps=6):
+    slowly = "--impair delay=30ms" + ("" if name in stopped.KEY_OPTIONS else " --standalone 1")
+    interrupt(work, stopped.start_run(work, name, f"{command} {slowly}"), name, steps)
+    store(work, name, f"{version}/runs/{name}")
+
+
+def write_fast_run(release):
+    with Workspace(release, release / "build") as work:
+        stop_and_store(work, "0.8.0", "fast", f"train {stopped.OLD_FAST} --set train.epochs=5 --out fast")
+
+
 def write_stopped_runs(release):
     write_data_0_8_0()
     with Workspace(release, release / "build") as work:
@@ -719,18 +732,16 @@ def write_guessed_encodings(release):
     with Workspace(release, release / "build") as work:
         for name in stopped.GUESSED:
             source = f"{stopped.TABLE}/{name}.csv".replace("WORKSPACE", str(work.path))
-            command = f"train {source} --out {name} --impair delay=30ms --standalone 1"
-            interrupt(work, stopped.start_run(work, name, command), name, 6)
-            store(work, name, f"0.8.0/runs/{name}")
+            stop_and_store(work, "0.8.0", name, f"train {source} --out {name}")
 
 
-def write_sites(release):
+def write_sites(release, version):
     with Workspace(release, release / "build") as work:
         interrupt(work, stopped.start_federation(work, f"train {stopped.FEDERATED} --out run --impair delay=30ms"),
                   "run", 3)
-        store(work, "run", "0.8.0/runs/federated")
+        store(work, "run", f"{version}/runs/federated")
         for site in strategies.SITES:
-            store(work, f"sites/{site}", f"0.8.0/sites/{site}")
+            store(work, f"sites/{site}", f"{version}/sites/{site}")
 
 
 def write_searches_0_8_0(release):
@@ -758,32 +769,36 @@ def write_doubtful_searches(release):
             write_partial(work, command, f"{name}.npz", f"0.8.0/searches/{name}", 1)
 
 
-def write_cache_0_8_0(release):
+def write_cache_of_service(release, version):
     with Workspace(release, release / "build") as work:
         nodes.write_inputs(work)
         for name in nodes.CACHED_JOBS:
             nodes.run_with_cache(work, name)
         assert nodes.serve_with_cache(work)["was_sent"], "a node with an empty cache must receive the matrix"
         for path in (work.path / "cache/panels").iterdir():
-            write(f"0.8.0/panels/{path.name}.xz", lzma.compress(path.read_bytes()))
+            write(f"{version}/panels/{path.name}.xz", lzma.compress(path.read_bytes()))
 
 
-def write_pool_machines(release):
+def write_pool_machines(release, version):
     with Workspace(release, release / "build") as work:
         nodes.write_inputs(work)
         finish(commands.gradwire(work, f"{nodes.POOL_JOB} --listen 127.0.0.1:{commands.free_port()}"))
         nodes.run_pool_job(work, work.text(f"{nodes.POOL}/ticket").strip())
         finish(commands.gradwire(work, nodes.POOL_JOB))
         for folder in ("state", "cache"):
-            store(work, folder, f"0.8.0/pool_machines/{folder}")
+            store(work, folder, f"{version}/pool_machines/{folder}")
 
 
-def write_python_objects(release):
+def write_python_objects(release, version):
     with Workspace(release, release / "build") as work:
-        models.estimators(work, "save", release="0.8.0")
-        programs.diloco_state(work, "save")
+        models.estimators(work, "save", release=version)
+        programs.diloco_state(work, "save", release=version)
         for folder in ("estimators", "diloco"):
-            copy_run(work, f"0.8.0/{folder}")
+            copy_run(work, f"{version}/{folder}")
+
+
+WRITERS_SINCE_0_8_0 = (write_auto, write_products, write_frames, write_sites, write_cache_of_service,
+                       write_pool_machines, write_python_objects)
 
 
 def write_0_8_0(release, names):
@@ -791,15 +806,79 @@ def write_0_8_0(release, names):
         write_auto(release, "0.8.0")
     if "guessed_encodings" in names:
         write_guessed_encodings(release)
+    if "stopped_fast_math" in names:
+        write_fast_run(release)
     if names:
         return
     shutil.rmtree(FIXTURES / "0.8.0", ignore_errors=True)
     write_hosted_runs(release, "0.8.0")
-    for writer in (write_auto, write_products, write_frames):
+    for writer in WRITERS_SINCE_0_8_0:
         writer(release, "0.8.0")
-    for writer in (write_stopped_runs, write_sites, write_searches_0_8_0, write_cache_0_8_0, write_pool_machines,
-                   write_python_objects, write_interfaces, write_guessed_encodings, write_doubtful_searches):
+    for writer in (write_stopped_runs, write_searches_0_8_0, write_guessed_encodings, write_doubtful_searches,
+                   write_fast_run):
         writer(release)
+
+
+def write_configs_0_9_0():
+    """They have no format number, and so get the defaults of the release that reads them."""
+    layers = [*WINOGRAD[:-1], {"dense": 8}, "layer_norm", "gelu", {"dense": 8}, "tanh", {"dense": 3}]
+    table = {"train": {"table": "../../ed2dce32/tables/train.csv", "target": "cost"}, "validation": 0.2,
+             "columns": {key: value for key, value in ROBUST.items() if key != "encoding"}}
+    configs = {
+        "fast": config(IDX_0_2_0, layers, ADAM),
+        "local": config(IDX_0_2_0, REGULARIZED, {"name": "adam"}, strategy="local", workers=2, sync_every=2, epochs=8),
+        "table": config(table, [{"dense": 4}, "tanh", {"dense": 1}], {"lr": 0.01}, "mse", batch=8),
+        "images": config({"train": {"folder": "../../ed2dce32/images"}, "validation": 0.25}, MLP, {"lr": 0.01},
+                         batch=4, epochs=8),
+    }
+    configs["table"]["model"]["input"], configs["images"]["model"]["input"] = [87], [1, 4, 4]
+    for name, value in configs.items():
+        write_json(f"0.9.0/configs/{name}.json", value)
+
+
+def write_runs_0_9_0(release):
+    write_configs_0_9_0()
+    with Workspace(release, release / "build") as work:
+        for name, source in stopped.RUNS_0_9_0.items():
+            stop_and_store(work, "0.9.0", name, f"train {source} --out {name}")
+        store(work, "state", "0.9.0/secret")
+
+        run = work.path / stopped.CONTINUED
+        unfinished.restore(work, "0.8.0/runs/fast", run)
+        unfinished.reseal_run(run)
+        stop_and_store(work, "0.9.0", run.name, f"resume {run.name}", 11)
+
+
+def write_finished_models(release):
+    with Workspace(release, release / "build") as work:
+        for name in ("fast", "bf16", "fast_0_8", "table", "images"):
+            work.run(f"train {stopped.RUNS_0_9_0[name]} --standalone 0 --threads 1 --out {name}")
+            for checkpoint in work.path.glob(f"{name}/ckpt-*"):
+                shutil.rmtree(checkpoint)
+            store(work, name, f"0.9.0/models/{name}/run")
+        models.finished_models(work, "save")
+        copy_run(work, "0.9.0/models")
+
+
+def write_searches_0_9_0(release):
+    with Workspace(release, release / "build") as work:
+        searches.use_python_readers(work)
+        searches.write_records(work)
+        for name in searches.SEARCHES_0_9_0:
+            command = f"{searches.command(name)} --impair rate=200kbit"
+            write_partial(work, command, f"{name}.npz", f"0.9.0/searches/{name}", 1)
+
+
+def write_0_9_0(release, names):
+    if "resume_auto_0_9_0" in names:
+        write_auto(release, "0.9.0")
+    if names:
+        return
+    shutil.rmtree(FIXTURES / "0.9.0", ignore_errors=True)
+    for writer in (write_interfaces, write_runs_0_9_0, write_finished_models, write_searches_0_9_0):
+        writer(release)
+    for writer in (write_hosted_runs, *WRITERS_SINCE_0_8_0):
+        writer(release, "0.9.0")
 
 
 def name_of(release):
@@ -820,7 +899,7 @@ def main():
         sys.exit(f"The cases of release {version} are: {' '.join(own)}")
     writers = {"0.1.0": write_0_1_0, "0.2.0": write_0_2_0, "ed2dce32": write_ed2dce32, "0.3.0": write_0_3_0,
                "0.4.0": write_0_4_0, "0.5.0": write_0_5_0, "0.6.0": write_0_6_0, "0.7.0": write_0_7_0,
-               "0.8.0": write_0_8_0}
+               "0.8.0": write_0_8_0, "0.9.0": write_0_9_0}
     writers[version](release, names)
     for name in names or own:
         with Workspace(release, release / "build") as work:

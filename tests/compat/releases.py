@@ -18,7 +18,8 @@ import transport
 
 # A build's --version does not identify it: ed2dce32 also calls itself 0.2.0.
 COMMITS = {"0.1.0": "f82644b", "0.2.0": "53bdc87", "ed2dce32": "ed2dce32", "0.3.0": "7cae5d31", "0.4.0": "e34cfd2c",
-           "0.5.0": "7691cd78", "0.6.0": "e61a3fe1", "0.7.0": "0f4c96cb", "0.8.0": "fecc25f8"}
+           "0.5.0": "7691cd78", "0.6.0": "e61a3fe1", "0.7.0": "0f4c96cb", "0.8.0": "fecc25f8",
+           "0.9.0": "2381279d"}
 
 
 def repeated(release, **earlier_cases):
@@ -71,11 +72,21 @@ RELEASES = {
                         trainer=commands.trainer, elastic=groups.elastic, split=groups.split)),
     "0.8.0": (stopped.stopped_runs, stopped.federated_sites, stopped.frames, stopped.stopped_workbook,
               cases.initializers, stopped.guessed_encodings, searches.unfinished_searches_0_8_0,
-              nodes.node_cache_0_8_0, nodes.pool_machines, programs.diloco_state,
+              stopped.stopped_fast_math, nodes.pool_machines, programs.diloco_state,
+              *repeated("0.8.0", unfinished_products=products.unfinished_products, node_cache=nodes.cache_of_service,
+                        resume_auto=strategies.resume_auto,
+                        elastic_c=groups.elastic_c, group_directory=groups.group_directory, tickets=commands.tickets,
+                        stored_status=results.stored_status, run_and_join=commands.run_and_join, pool=commands.pool,
+                        finetune_elastic=partial(results.resumed, name="elastic"),
+                        finetune_split=partial(results.resumed, name="split"),
+                        held_out=partial(results.held_out, names=("elastic",)), estimators=models.estimators,
+                        trainer=commands.trainer, elastic=groups.elastic, split=groups.split)),
+    "0.9.0": (stopped.stopped_runs_0_9_0, models.finished_models, searches.unfinished_searches_0_9_0,
               programs.headers, programs.libraries, programs.blocking_rdt, programs.signatures, commands.flags,
               products.matrix_service, transport.wire, transport.released_peer,
-              *repeated("0.8.0", unfinished_products=products.unfinished_products,
-                        resume_auto=strategies.resume_auto,
+              *repeated("0.9.0", unfinished_products=products.unfinished_products, node_cache=nodes.cache_of_service,
+                        resume_auto=strategies.resume_auto, federated_sites=stopped.federated_sites,
+                        frames=stopped.frames, pool_machines=nodes.pool_machines, diloco_state=programs.diloco_state,
                         elastic_c=groups.elastic_c, group_directory=groups.group_directory, tickets=commands.tickets,
                         stored_status=results.stored_status, run_and_join=commands.run_and_join, pool=commands.pool,
                         finetune_elastic=partial(results.resumed, name="elastic"),

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Cases of releases 0.4.0 to 0.8.0 about the result of `gradwire finetune`: reaching it after a stop, and using it."""
+"""Cases of releases 0.4.0 to 0.9.0 about the result of `gradwire finetune`: reaching it after a stop, and using it."""
 import json
 import os
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""The cases of releases 0.6.0 to 0.8.0 on searches, whose results have the same bytes on every machine."""
+"""The cases of releases 0.6.0 to 0.9.0 on searches, whose results have the same bytes on every machine."""
 
 import functools
 import hashlib
@@ -46,7 +46,8 @@ SEARCHES_0_8_0 = {
     **{name: SEARCHES_0_7_0[name] for name in ("folder_with_ids", "groups_of_equal_rows")},
     "old_tiling_of_one": OLD_TILINGS["old_tiling_of_one"],  # which it continued, and stopped again
 }
-# That release only warned of these, and today's refuses them as new jobs.
+SEARCHES_0_9_0 = ("guessed_ids", "within", "folder_with_ids", "top_within", "groups_of_equal_rows")
+# Release 0.8.0 only warned of these, and today's refuses them as new jobs.
 DOUBTFUL = {
     "suspect_column": "suspect.parquet --top 1 --metric euclidean",
     "header_of_numbers": "numbered.csv --top 1 --metric euclidean",
@@ -57,6 +58,15 @@ DOUBTFUL = {
 def command(name: str) -> str:
     searches = SEARCHES | SEARCHES_0_7_0 | OLD_TILINGS | SEARCHES_0_8_0 | DOUBTFUL
     return f"nearest {searches[name]} -o {name}.npz --threads 1"
+
+
+def use_python_readers(work: Workspace) -> None:
+    """The Python package reads tables, and chooses and unpickles the ids, as under the `gradwire` command."""
+    work.environment |= {
+        "GRADWIRE_RECORDS_PYTHON": sys.executable,
+        "PYTHONPATH": str(work.source / "python"),
+        "PYTHONDONTWRITEBYTECODE": "1",
+    }
 
 
 def write_inputs(work: Workspace) -> None:
@@ -106,11 +116,7 @@ def write_doubtful_inputs(work: Workspace) -> None:
     np.save(work.path / "numbered.npy", numbered)
     np.savetxt(work.path / "numbered.csv", numbered, "%g", ",")
     np.save(work.path / "points.npy", np.random.RandomState(2).randint(-999, 1000, (6000, 3)).astype("i2"))
-    work.environment |= {
-        "GRADWIRE_RECORDS_PYTHON": sys.executable,
-        "PYTHONPATH": str(work.source / "python"),
-        "PYTHONDONTWRITEBYTECODE": "1",
-    }
+    use_python_readers(work)
 
 
 def unpack(work: Workspace, name: str, release: str) -> Path:
@@ -232,14 +238,15 @@ def old_tilings(work: Workspace) -> dict[str, Any]:
 
 
 def unfinished_searches_0_8_0(work: Workspace) -> dict[str, Any]:
-    """The Python package chooses and unpickles the ids, as under the `gradwire` command."""
-    work.environment |= {
-        "GRADWIRE_RECORDS_PYTHON": sys.executable,
-        "PYTHONPATH": str(work.source / "python"),
-        "PYTHONDONTWRITEBYTECODE": "1",
-    }
+    use_python_readers(work)
     write_inputs_0_8_0(work)
     return {name: found_matches(work, name, 2 * (index % 2), "0.8.0") for index, name in enumerate(SEARCHES_0_8_0)}
+
+
+def unfinished_searches_0_9_0(work: Workspace) -> dict[str, Any]:
+    use_python_readers(work)
+    write_records(work)
+    return {name: found_matches(work, name, 2 * (index % 2), "0.9.0") for index, name in enumerate(SEARCHES_0_9_0)}
 
 
 def nearest(work: Workspace) -> dict[str, Any]:

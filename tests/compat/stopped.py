@@ -27,7 +27,20 @@ RUNS = {
     "mixed_images": "ed2dce32/configs/pixels.json --set data.train.folder=WORKSPACE/0.8.0/data/images "
     "--set train.epochs=8",
 }
-KEY_OPTIONS = {"without_key": "", "with_key": f"--token-file {KEY}"}  # of the runs whose node was started by hand
+OLD_FAST = "ed2dce32/configs/fast.json"  # Its format is older, so release 0.9.0 stored its `fast` as `fast-0.8`.
+RUNS_0_9_0 = {
+    "default_key": arguments("norm epochs=4"),
+    "with_key": arguments("norm epochs=4"),
+    "fast": "0.9.0/configs/fast.json",
+    "bf16": "0.9.0/configs/fast.json --set model.math=bf16",
+    "fast_0_8": f"{OLD_FAST} --set train.epochs=3",
+    "local": "0.9.0/configs/local.json",
+    "table": "0.9.0/configs/table.json",
+    "images": "0.9.0/configs/images.json",
+}
+CONTINUED = "continued_fast"  # Release 0.9.0 resumed 0.8.0/runs/fast, and stopped it again.
+# Of the runs whose node was started by hand.
+KEY_OPTIONS = {"without_key": "", "default_key": "", "with_key": f"--token-file {KEY}"}
 FEDERATED = arguments("federated epochs=6 federated.aggregation=secure checkpoint_keep=1")
 
 
@@ -63,8 +76,8 @@ def assert_like_uninterrupted(work, run):
     np.testing.assert_allclose(*([step["loss"] for step in log] for log in logs), rtol=1e-3, err_msg=run)
 
 
-def resume_stored(work, name):
-    unfinished.restore(work, f"0.8.0/runs/{name}", work.path / name)
+def resume_stored(work, name, release="0.8.0"):
+    unfinished.restore(work, f"{release}/runs/{name}", work.path / name)
     unfinished.reseal_run(work.path / name)
     stored_log = work.text(f"{name}/run.jsonl")
     for process in start_run(work, name, f"resume {name} {'' if name in KEY_OPTIONS else '--standalone 0'}"):
@@ -82,6 +95,16 @@ def stopped_runs(work):
     seen = {name: resume_stored(work, name) for name in RUNS if name != "workbook"}
     assert work.text(SECRET) == secret, "the user's secret was replaced"
     return seen
+
+
+def stopped_fast_math(work):
+    return resume_stored(work, "fast")
+
+
+def stopped_runs_0_9_0(work):
+    """The runs whose node was started by hand have stored which key they use."""
+    unfinished.restore(work, "0.9.0/secret", work.path / "state")
+    return {name: resume_stored(work, name, "0.9.0") for name in (*RUNS_0_9_0, CONTINUED)}
 
 
 def stopped_workbook(work):
@@ -139,18 +162,18 @@ def start_federation(work, command, name_prefix=""):
     return [coordinator, *sites]
 
 
-def restore_site(work, site):
+def restore_site(work, site, release):
     """The release named the record of a site's group after the absolute path of its table."""
-    unfinished.restore(work, f"0.8.0/sites/{site}", work.path / "sites" / site)
+    unfinished.restore(work, f"{release}/sites/{site}", work.path / "sites" / site)
     (record,) = work.path.glob(f"sites/{site}/gradwire/group-*")
     digest = hashlib.blake2b(b"gradwire digest\0" + os.fsencode(work.path / site_table(site)), digest_size=32)
     return record.rename(record.with_name(f"group-{digest.hexdigest()[:32]}"))
 
 
-def federated_sites(work):
+def federated_sites(work, release="0.8.0"):
     """The sites return under new names, so only their records can lead them back to the run's group."""
-    records = [restore_site(work, site) for site in SITES]
-    unfinished.restore(work, "0.8.0/runs/federated", work.path / "run")
+    records = [restore_site(work, site, release) for site in SITES]
+    unfinished.restore(work, f"{release}/runs/federated", work.path / "run")
     unfinished.reseal_run(work.path / "run")
     stored_log = work.text("run/run.jsonl")
     for process in start_federation(work, "resume run", name_prefix="renamed-"):
@@ -168,5 +191,5 @@ def frames(work, release="0.8.0"):
     unfinished.restore(work, f"{release}/frames", work.path / "frames")
     unfinished.reseal_run(work.path / "frames/stopped")
     stored_log = work.text("frames/stopped/run.jsonl")
-    seen = programs.run_python(work, sys.executable, "frames.py")
+    seen = programs.run_python(work, sys.executable, "frames.py", release)
     return seen | {"resumed": completed(work, "frames/stopped", stored_log)}

@@ -5,6 +5,7 @@ import math
 import re
 import shutil
 
+import numpy as np
 from cases import free_address, json_lines, moved_data, shape
 from workspace import finish
 
@@ -184,9 +185,19 @@ def resume_servers(work):
     return seen
 
 
+def write_repeated_samples(work):
+    """Since 0.9.0, `auto` takes local steps only with 2,000 samples.  Returns the options that train on 2,130."""
+    for name in ("u8", "labels"):
+        samples = np.load(work.path / f"data/train-{name}.npy")
+        np.save(work.path / f"data/repeated-{name}.npy", np.concatenate([samples] * 30))
+    return f"--set data.train.images={work.path}/data/repeated-u8.npy " \
+           f"--set data.train.labels={work.path}/data/repeated-labels.npy"
+
+
 def resume_auto(work, release="0.5.0"):
     """Its further rounds depend on timing, and have today's rule.  That of 0.5.0 no longer exists."""
     run = f"{release}/auto"
+    write_repeated_samples(work)
     options = f"--threads 1 {moved_data(work, run)}"
     stored_log = work.text(f"{run}/run.jsonl")
     before = len(json_lines(stored_log))

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
-"""usage: diloco_state.py [save]
+"""usage: diloco_state.py RELEASE [save]
 
-Continues from the state that `DiLoCo` of release 0.8.0 saved in the middle of a round.  It has a frozen parameter.
+Continues from the state that `DiLoCo` of the release saved in the middle of a round.  It has a frozen parameter.
 """
 
 import json
@@ -12,7 +12,7 @@ import torch
 from gradwire.torch import DiLoCo
 from torch import distributed as dist
 
-SAVED = pathlib.Path("0.8.0/diloco/state.pt")
+SAVED = pathlib.Path(sys.argv[1], "diloco/state.pt")
 STEPS, SAVED_STEP = 10, 4
 
 
@@ -33,7 +33,7 @@ def train(end, saved=None):
 
 
 dist.init_process_group("gradwire", f"file://{pathlib.Path.cwd()}/store", world_size=1, rank=0)
-if sys.argv[1:] == ["save"]:
+if sys.argv[2:] == ["save"]:
     SAVED.parent.mkdir(exist_ok=True)
     torch.save(train(SAVED_STEP), SAVED)
 resumed = train(STEPS, torch.load(SAVED))

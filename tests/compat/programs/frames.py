@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""usage: frames.py [save]
+"""usage: frames.py RELEASE [save]
 
 Uses what a release stored of models that it trained on a data frame.  Only `save`, which writes them, needs pandas.
 """
@@ -21,10 +21,11 @@ COLUMNS = {
     "ward": np.array(["a", "b"])[ROWS % 2],
 }
 LABELS = np.array(["01", "02", "10"])[ROWS % 3]  # The programs read these as numbers, so Python stores their spelling.
+INPUTS = 3 if sys.argv[1] in ("0.6.0", "0.8.0") else 4  # Since 0.9.0, `ward` takes two.
 
 
 def new_model():
-    return gradwire.Model(3, [dense(8), relu(), dense(3)])
+    return gradwire.Model(INPUTS, [dense(8), relu(), dense(3)])
 
 
 def save():
@@ -53,4 +54,4 @@ def observe():
     return {name: model.predict(samples).tolist() for name, model in models.items()}
 
 
-print(json.dumps(save() if sys.argv[1:] == ["save"] else observe()))
+print(json.dumps(save() if sys.argv[2:] == ["save"] else observe()))

@@ -3,7 +3,7 @@
 /*
  * usage: reseal JOURNAL A B        (with -DRELEASE_0_5_0)
  *        reseal JOURNAL DIGESTS    (release 0.6.0)
- *        reseal JOURNAL DIGESTS PLAN    (releases 0.7.0 and 0.8.0)
+ *        reseal JOURNAL DIGESTS PLAN    (releases 0.7.0 to 0.9.0)
  *
  * Rewrites a journal of `matmul` as the release would have written it on this machine, for these
  * copies of its inputs.  It knows those releases' formats only, so it does not change when the
@@ -59,12 +59,18 @@ static void adapt(struct head *head, int argc, char **argv)
 
 #else
 
+#ifdef RELEASE_0_9_0
+enum { PLAN_WORDS = 11 };
+#else
+enum { PLAN_WORDS = 9 };
+#endif
+
 /* A plan begins with a copy of the head, and ends with a checksum. */
 static void adapt_plan(const struct head *head, const char *path)
 {
     struct plan {
         struct head head;
-        uint64_t rest[9], checksum;
+        uint64_t rest[PLAN_WORDS], checksum;
     } plan;
 
     FILE *file = fopen(path, "r+b");
@@ -76,19 +82,12 @@ static void adapt_plan(const struct head *head, const char *path)
     require(fclose(file) == 0, "close the plan");
 }
 
-/* The inputs keep their old identities, so the product must recognize them by their digests. */
-static void adapt(struct head *head, int argc, char **argv)
+#ifndef RELEASE_0_9_0 /* Its digests do not depend on the fingerprint. */
+static void adapt_digests(const struct head *head, const char *path)
 {
-    uint64_t fingerprints[2] = {head->blas}, digests[10];
+    uint64_t digests[10];
 
-    require(argc >= 3, "run without DIGESTS");
-    if (head->blas != 0) {
-        require(nn_multiply_fingerprint(&fingerprints[1]) == 0, "take the second fingerprint");
-        head->blas = XXH3_64bits(fingerprints, sizeof fingerprints);
-    }
-    head->checksum = XXH3_64bits(head, offsetof(struct head, checksum));
-
-    FILE *file = fopen(argv[2], "r+b");
+    FILE *file = fopen(path, "r+b");
     require(file && fread(digests, sizeof digests, 1, file) == 1, "read the digests");
     const uint64_t covered[] = {head->checksum, XXH3_64bits(digests, sizeof digests)};
     const uint64_t checksum = XXH3_64bits(covered, sizeof covered);
@@ -104,6 +103,23 @@ static void adapt(struct head *head, int argc, char **argv)
     require(fwrite(&second, sizeof second, 1, file) == 1, "write the second checksum");
 #endif
     require(fclose(file) == 0, "close the digests");
+}
+#endif
+
+/* The inputs keep their old identities, so the product must recognize them by their digests. */
+static void adapt(struct head *head, int argc, char **argv)
+{
+    uint64_t fingerprints[2] = {head->blas};
+
+    require(argc >= 3, "run without DIGESTS");
+    if (head->blas != 0) {
+        require(nn_multiply_fingerprint(&fingerprints[1]) == 0, "take the second fingerprint");
+        head->blas = XXH3_64bits(fingerprints, sizeof fingerprints);
+    }
+    head->checksum = XXH3_64bits(head, offsetof(struct head, checksum));
+#ifndef RELEASE_0_9_0
+    adapt_digests(head, argv[2]);
+#endif
     if (argc > 3)
         adapt_plan(head, argv[3]);
 }
