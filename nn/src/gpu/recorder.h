@@ -23,6 +23,9 @@ static inline struct region region_part(struct region whole, uint64_t first, uin
     return (struct region){whole.at + first, count};
 }
 
+/* The region that begins at *end, which moves on to the next multiple of 64 floats behind it. */
+struct region region_take(uint64_t *end, uint64_t count);
+
 struct grid {
     uint64_t blocks[3]; /* 0 counts as 1 */
     uint32_t threads;

@@ -60,6 +60,9 @@ extern const struct gpu_op gpu_dense, gpu_conv, gpu_max_pool, gpu_avg_pool, gpu_
 
 /* ---------- for the ops ---------- */
 
+/* Leaves of so many samples, as closely as their alignment allows. */
+struct columns gpu_columns(uint64_t leaves, uint64_t leaf, uint64_t last_leaf);
+
 /* `node` may be NULL. */
 struct activation gpu_activation(const struct node *node);
 
@@ -68,6 +71,18 @@ struct gradient_target gpu_target(struct recorder *recorder, const struct gpu_gr
 
 /* Notes a tensor of pass->weights for the next launch. */
 place gpu_reads_tensor(const struct gpu_pass *pass, size_t offset, size_t count);
+
+/* The same for the tensors of a dense or conv node.  A bias that it lacks is place 0. */
+place gpu_reads_weight(const struct gpu_pass *pass);
+place gpu_reads_bias(const struct gpu_pass *pass);
+
+/* Memory for (leaves, count) gradients that are then given to gpu_add_parts.  A lone leaf's is in
+ * pass->gradient already. */
+struct region gpu_leaf_parts(const struct gpu_pass *pass, size_t offset, size_t count);
+
+/* Adds the starts of `part_count` equal parts as the tree of leaves.  `sum` may be the first. */
+void gpu_add_vectors(struct recorder *recorder, struct region parts, uint32_t part_count,
+                     struct region sum);
 
 /* Adds parts (part_count, count) as the tree of leaves, into pass->gradient from `offset` on. */
 void gpu_add_parts(const struct gpu_pass *pass, struct region parts, uint32_t part_count,

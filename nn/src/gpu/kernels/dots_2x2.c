@@ -1,0 +1,3 @@
+/* SPDX-License-Identifier: MIT */
+#define TILE DOTS_2X2
+#include "dots_tile.h"

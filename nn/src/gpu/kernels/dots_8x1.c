@@ -1,0 +1,3 @@
+/* SPDX-License-Identifier: MIT */
+#define TILE DOTS_8X1
+#include "dots_tile.h"

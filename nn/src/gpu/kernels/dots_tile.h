@@ -1,0 +1,207 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * The kernel of dots_jobs.h for the tile that TILE names.  A file includes this once.
+ *
+ * A *step* is SUM_LANES floats of a row, padded with zeros as on the CPU.  A stage of the pipeline
+ * has DEPTH steps, in a line for each unit and then in one for each weight.
+ */
+#include "common.h"
+#include "dots_jobs.h"
+
+#define TILE_CONSTANTS(name, own_rows, own_cols, down, across, depth, stages, blocks)              \
+    enum {                                                                                         \
+        OWN_ROWS = (own_rows),                                                                     \
+        OWN_COLS = (own_cols),                                                                     \
+        DOWN = (down),                                                                             \
+        ACROSS = (across),                                                                         \
+        DEPTH = (depth),                                                                           \
+        STAGES = (stages),                                                                         \
+        BLOCKS = (blocks)                                                                          \
+    };
+TILE(TILE_CONSTANTS)
+
+enum {
+    THREADS = DOWN * ACROSS * SUM_LANES,
+    ROWS = OWN_ROWS * DOWN,
+    COLS = OWN_COLS * ACROSS,
+    LINE = DOTS_LINE(DEPTH),
+    STAGE_FLOATS = (ROWS + COLS) * LINE,
+    LINE_QUADS = DEPTH * SUM_LANES / 4,
+    LOADERS = THREADS / LINE_QUADS, /* lines that are fetched at once */
+    ROW_LOADS = (ROWS + LOADERS - 1) / LOADERS,
+    COL_LOADS = (COLS + LOADERS - 1) / LOADERS
+};
+
+/* What a thread fetches: always the same quad of the same lines. */
+struct sources {
+    struct divisor samples, row_steps;
+    uint32_t steps;
+    place dy[ROW_LOADS], x[COL_LOADS];
+    uint32_t tap_y[COL_LOADS], tap_x[COL_LOADS]; /* less the padding, so they may wrap around */
+    bool is_weight[COL_LOADS];
+};
+
+INLINE void find_sources(struct sources *s, const struct dots_job job, uint32_t top, uint32_t left)
+{
+    const bool is_last = BLOCK_Y + 1 == job.columns.leaves;
+    const uint32_t leaf = BLOCK_Y * job.columns.pitch.by, loader = THREAD / LINE_QUADS;
+
+    s->samples = is_last ? job.samples[1] : job.samples[0];
+    s->row_steps = is_last ? job.row_steps[1] : job.row_steps[0];
+    s->steps = job.out[0] * s->row_steps.by;
+    UNROLLED (k, ROW_LOADS) {
+        const uint32_t unit = BLOCK_Z * job.units + least(top + loader + k * LOADERS, job.units - 1);
+
+        s->dy[k] = job.dy + unit * job.out[0] * job.out[1] * job.columns.count + leaf;
+    }
+    UNROLLED (k, COL_LOADS) {
+        const uint32_t weight = left + loader + k * LOADERS, upper = quotient(weight, job.taps[1]);
+        const uint32_t channel = quotient(upper, job.taps[0]);
+        const uint32_t plane = (BLOCK_Z * job.channels + channel) * job.in[0];
+
+        s->is_weight[k] = weight < job.weights;
+        s->tap_y[k] = upper - channel * job.taps[0].by - job.pad[0];
+        s->tap_x[k] = weight - upper * job.taps[1].by - job.pad[1];
+        s->x[k] =
+            job.x + ((plane + s->tap_y[k]) * job.in[1] + s->tap_x[k]) * job.columns.count + leaf;
+    }
+}
+
+/* Fetches `count` floats from float `within` of a step on, for each of the thread's lines. */
+INLINE void load_floats(SHARED float *to, GLOBAL const float *memory, const struct dots_job job,
+                        const struct sources *s, uint32_t within, const int count)
+{
+    const uint32_t step = within / SUM_LANES, loader = THREAD / LINE_QUADS;
+    const uint32_t y = quotient(step, s->row_steps), f = within - y * s->row_steps.by * SUM_LANES;
+    const uint32_t x = quotient(f, s->samples), sample = f - x * s->samples.by;
+    const uint32_t in_y = y * job.stride[0], in_x = x * job.stride[1];
+    const uint32_t dy_offset = (y * job.out[1] + x) * job.columns.count + sample;
+    const uint32_t x_offset = (in_y * job.in[1] + in_x) * job.columns.count + sample;
+    const bool exists = x < job.out[1] && step < s->steps;
+
+    UNROLLED (k, ROW_LOADS) {
+        if (ROWS % LOADERS == 0 || loader + k * LOADERS < ROWS) {
+            copy_floats_async(to + k * LOADERS * LINE, memory + (exists ? s->dy[k] + dy_offset : 0),
+                              count, exists);
+        }
+    }
+    UNROLLED (k, COL_LOADS) {
+        const bool is_real =
+            exists && in_y + s->tap_y[k] < job.in[0] && in_x + s->tap_x[k] < job.in[1];
+
+        if ((COLS % LOADERS == 0 || loader + k * LOADERS < COLS) && s->is_weight[k]) {
+            copy_floats_async(to + (ROWS + k * LOADERS) * LINE,
+                              memory + (is_real ? s->x[k] + x_offset : 0), count, is_real);
+        }
+    }
+}
+
+INLINE void load_stage(SHARED float *stage, GLOBAL const float *memory, const struct dots_job job,
+                       const struct sources *s, uint32_t first)
+{
+    const uint32_t quad = THREAD % LINE_QUADS * 4;
+    SHARED float *to = stage + THREAD / LINE_QUADS * LINE + quad;
+
+    if (first < s->steps && s->samples.by % 4 == 0) {
+        load_floats(to, memory, job, s, first * SUM_LANES + quad, 4);
+    } else if (first < s->steps) {
+        ROLLED
+        for (uint32_t e = 0; e < 4; e++)
+            load_floats(to + e, memory, job, s, first * SUM_LANES + quad + e, 1);
+    }
+    COPIES_COMMIT();
+}
+
+/* The lines behind the last weight are never fetched.  The first of them is that of the bias. */
+INLINE void fill_ones(SHARED float *shared, const struct sources *s)
+{
+    const float ones[4] = {1.0f, 1.0f, 1.0f, 1.0f};
+
+    UNROLLED (k, COL_LOADS) {
+        const uint32_t line = THREAD / LINE_QUADS + k * LOADERS;
+
+        if (line >= COLS || s->is_weight[k])
+            continue;
+        UNROLLED (stage, STAGES) {
+            store4_shared(
+                shared + stage * STAGE_FLOATS + (ROWS + line) * LINE + THREAD % LINE_QUADS * 4,
+                ones);
+        }
+    }
+}
+
+INLINE void add_step(float sums[OWN_ROWS][OWN_COLS], SHARED const float *step)
+{
+    SHARED const float *a = step + THREAD / SUM_LANES / ACROSS * LINE + THREAD % SUM_LANES;
+    SHARED const float *b = step + (ROWS + THREAD / SUM_LANES % ACROSS) * LINE + THREAD % SUM_LANES;
+    float dy[OWN_ROWS], x[OWN_COLS];
+
+    UNROLLED (i, OWN_ROWS)
+        dy[i] = a[i * DOWN * LINE];
+    UNROLLED (j, OWN_COLS)
+        x[j] = b[j * ACROSS * LINE];
+    UNROLLED (i, OWN_ROWS) {
+        UNROLLED (j, OWN_COLS)
+            sums[i][j] = FMA(dy[i], x[j], sums[i][j]);
+    }
+}
+
+/* Adds up the lanes of DOWN rows, from row `top` on, through shared memory. */
+INLINE void store_rows(GLOBAL float *memory, SHARED float *shared, const struct dots_job job,
+                       const float sums[OWN_COLS], uint32_t top, uint32_t left)
+{
+    const uint32_t down = THREAD / SUM_LANES / ACROSS, across = THREAD / SUM_LANES % ACROSS;
+    const uint32_t row = top + THREAD / COLS, col = left + THREAD % COLS;
+    const uint32_t unit = BLOCK_Z * job.units + row;
+
+    BARRIER();
+    UNROLLED (j, OWN_COLS)
+        shared[(down * COLS + across + j * ACROSS) * (SUM_LANES + 1) + THREAD % SUM_LANES] = sums[j];
+    BARRIER();
+    if (THREAD < DOWN * COLS && row < job.units && col < job.weights + job.has_bias) {
+        const uint32_t offset = col < job.weights ? unit * job.weights + col : job.bias_offset + unit;
+
+        memory[job.parts + BLOCK_Y * job.part_floats + offset] =
+            sum_of_lanes(shared + THREAD * (SUM_LANES + 1));
+    }
+}
+
+INLINE void add_dots(GLOBAL float *memory, SHARED float *shared, const struct dots_job job)
+{
+    const uint32_t col_tile = quotient(BLOCK_X, job.row_tiles);
+    const uint32_t top = (BLOCK_X - col_tile * job.row_tiles.by) * ROWS, left = col_tile * COLS;
+    float sums[OWN_ROWS][OWN_COLS] = {{0.0f}};
+    struct sources s;
+
+    find_sources(&s, job, top, left);
+    ROLLED
+    for (uint32_t stage = 0; stage + 1 < STAGES; stage++)
+        load_stage(shared + stage * STAGE_FLOATS, memory, job, &s, stage * DEPTH);
+    fill_ones(shared, &s);
+    ROLLED
+    for (uint32_t first = 0, full = 0, empty = (STAGES - 1) * STAGE_FLOATS; first < s.steps;
+         first += DEPTH) {
+        COPIES_WAIT(STAGES - 2);
+        BARRIER();
+        load_stage(shared + empty, memory, job, &s, first + (STAGES - 1) * DEPTH);
+        if (first + DEPTH <= s.steps) {
+            UNROLLED (step, DEPTH)
+                add_step(sums, shared + full + step * SUM_LANES);
+        } else {
+            ROLLED
+            for (uint32_t step = 0; first + step < s.steps; step++)
+                add_step(sums, shared + full + step * SUM_LANES);
+        }
+        empty = full;
+        full = full == (STAGES - 1) * STAGE_FLOATS ? 0 : full + STAGE_FLOATS;
+    }
+    UNROLLED (i, OWN_ROWS)
+        store_rows(memory, shared, job, sums[i], top + i * DOWN, left);
+}
+
+#define TILE_KERNEL(name, own_rows, own_cols, down, across, depth, stages, blocks)                 \
+    KERNEL(dots_##name, dots_job, THREADS, BLOCKS)                                                 \
+    {                                                                                              \
+        add_dots(memory, shared, job);                                                             \
+    }
+TILE(TILE_KERNEL)

@@ -1,0 +1,3 @@
+/* SPDX-License-Identifier: MIT */
+#define TILE PRODUCT_32X32
+#include "product_tile.h"

@@ -1,0 +1,3 @@
+/* SPDX-License-Identifier: MIT */
+#define TILE PRODUCT_8X128
+#include "product_tile.h"
