@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#define XXH_STATIC_LINKING_ONLY /* for XXH3_generateSecret_fromSeed */
 #include <xxhash.h>
 
 uint64_t nn_hash64(const void *bytes, size_t len)
@@ -18,6 +19,12 @@ uint64_t nn_hash64(const void *bytes, size_t len)
 uint64_t hash64_seeded(uint64_t seed, const void *bytes, size_t len)
 {
     return XXH3_64bits_withSeed(bytes, len, seed);
+}
+
+void hash_default_secret(void *secret)
+{
+    static_assert(HASH_SECRET_LEN == XXH3_SECRET_DEFAULT_SIZE, "it writes so many");
+    XXH3_generateSecret_fromSeed(secret, 0);
 }
 
 static struct nn_digest digest_of(XXH128_hash_t hash)

@@ -8,6 +8,11 @@
 
 uint64_t hash64_seeded(uint64_t seed, const void *bytes, size_t len);
 
+enum { HASH_SECRET_LEN = 192 };
+
+/* Writes the bytes with which nn_hash64 mixes its input. */
+void hash_default_secret(void *secret);
+
 struct hash_stream;
 
 /* NULL: out of memory. */

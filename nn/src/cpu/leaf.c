@@ -250,12 +250,10 @@ static const float *forward_slices(struct nn_scratch *scratch, const float *weig
     return slices->outputs;
 }
 
-/* Targets are classes only if they are one yes or no. */
 static const float *class_weights(const struct nn_model *model, const struct nn_batch *batch)
 {
-    const bool has_classes = batch->targets == NULL || model->weighted_classes > model->outputs;
-
-    return model->weighted_classes > 0 && has_classes ? model->constants + model->frozen : NULL;
+    return model_weighs_samples(model, batch->targets != NULL) ? model->constants + model->frozen
+                                                               : NULL;
 }
 
 /* Forward, and the loss with its gradient by the last output.  NN_EINVAL: the batch lacks what the

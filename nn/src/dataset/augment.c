@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* Images a little different in every epoch, by the counter-based generator. */
-#include "nn/nn.h"
+#include "augment.h"
 
 enum { AUGMENT_DOMAIN = 0x6175 }; /* keeps these counters apart from other uses of the seed */
 
@@ -51,24 +51,38 @@ static int64_t throw(uint32_t word, uint32_t shift)
     return (int64_t)((2 * (uint64_t)shift + 1) * word >> 32) - shift;
 }
 
+struct augmentation augmentation_of(const struct nn_augment *augment, uint32_t epoch, uint64_t id)
+{
+    uint32_t words[4];
+
+    nn_philox(augment->seed, (uint64_t)AUGMENT_DOMAIN << 48 | epoch, id, words);
+    return (struct augmentation){.flips = words[2] < augment->flip * 0x1p32,
+                                 .down = throw(words[0], augment->shift),
+                                 .right = throw(words[1], augment->shift)};
+}
+
+float augmentation_blank(const struct nn_normalize *normalize)
+{
+    return (float)(-normalize->mean / normalize->deviation);
+}
+
 void nn_augment(const struct nn_augment *augment, const struct nn_normalize *normalize,
                 uint32_t epoch, const uint64_t *ids, size_t count, float *x)
 {
-    const float blank = (float)(-normalize->mean / normalize->deviation);
+    const float blank = augmentation_blank(normalize);
     const size_t pixels = (size_t)augment->height * augment->width;
 
     for (size_t i = 0; i < count; i++) {
-        uint32_t words[4];
+        const struct augmentation change = augmentation_of(augment, epoch, ids[i]);
 
-        nn_philox(augment->seed, (uint64_t)AUGMENT_DOMAIN << 48 | epoch, ids[i], words);
         for (uint32_t channel = 0; channel < augment->channels; channel++) {
             float *at = x + channel * pixels * count + i; /* of (channels, pixels, count) */
             const struct picture picture = {
                 .at = at, .step = count, .height = augment->height, .width = augment->width};
 
-            if (words[2] < augment->flip * 0x1p32)
+            if (change.flips)
                 mirror(&picture);
-            move(&picture, throw(words[0], augment->shift), throw(words[1], augment->shift), blank);
+            move(&picture, change.down, change.right, blank);
         }
     }
 }

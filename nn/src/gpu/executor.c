@@ -96,7 +96,8 @@ static bool try_training(struct nn_executor *executor, uint32_t steps, uint64_t 
     const struct nn_executor_config *config = &executor->config;
     const uint32_t leaf = (uint32_t)size_min(config->leaf, config->batch_max);
     const struct program_shape shape = {.kind = PROGRAM_TRAIN,
-                                        .samples = (uint32_t)div_ceil(config->batch_max, leaf) * leaf,
+                                        .samples =
+                                            (uint32_t)div_ceil(config->batch_max, leaf) * leaf,
                                         .leaf = leaf,
                                         .steps = steps,
                                         .targets = executor_targets(config->train),
@@ -213,7 +214,8 @@ static int take_slots(struct nn_executor *executor, const struct needs *needs)
             return err;
         slot->frame = slot->memory.bytes;
         slot->outputs = slot->frame + needs->frame;
-        slot->rows = (struct staged_rows){.floats = slot->outputs + needs->outputs, .capacity = rows};
+        slot->rows =
+            (struct staged_rows){.floats = slot->outputs + needs->outputs, .capacity = rows};
     }
     return 0;
 }
@@ -324,7 +326,7 @@ const struct cached_program *executor_program(struct nn_executor *executor,
 {
     struct cached_program *oldest = executor->programs;
 
-    if (executor->status < 0)
+    if (executor_check(executor, driver_check(executor->device)) < 0)
         return NULL;
     for (struct cached_program *p = executor->programs; p < executor->programs + CACHED_PROGRAMS;
          p++) {
@@ -399,6 +401,7 @@ int executor_store(struct nn_executor *executor, struct region to, const void *f
 {
     const size_t pieces = div_ceil(to.count, piece_floats(executor));
 
+    executor_check(executor, driver_check(executor->device));
     for (size_t idx = 0; idx < pieces; idx++) {
         const struct region piece = piece_of(executor, to, idx);
         float *pinned = executor->slots[idx % SLOTS].rows.floats;

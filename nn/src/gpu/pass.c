@@ -140,7 +140,8 @@ static struct region output_of(const struct stages *stages, const struct pass *p
 }
 
 /* For the next reader that the backward pass reaches. */
-static struct gpu_gradient next_gradient(struct stages *stages, const struct pass *pass, int32_t idx)
+static struct gpu_gradient next_gradient(struct stages *stages, const struct pass *pass,
+                                         int32_t idx)
 {
     if (!needs_gradient(stages, idx))
         return (struct gpu_gradient){.region = {0, 0}};

@@ -132,7 +132,8 @@ static int take_memory(struct builder *b)
                                                b->shape->hashes * b->shape->steps),
         .results = b->frame.hashes,
         .steps = b->shape->steps};
-    b->squares = recorder_take(b->recorder, b->shape->clips * SQUARE_BLOCKS_MAX * FLOATS_OF(double));
+    b->squares =
+        recorder_take(b->recorder, b->shape->clips * SQUARE_BLOCKS_MAX * FLOATS_OF(double));
     b->stages = stages_open(b->recorder, model, largest, trains(b->shape));
     return b->stages == NULL ? NN_ENOMEM : 0;
 }
@@ -175,8 +176,8 @@ static void record_gather(const struct builder *b, struct subtree tree, const st
     const size_t value_tiles = div_ceil(job.inputs + job.answer_count, GATHER_VALUES);
 
     recorder_launch(b->recorder, "gather",
-                    (struct grid){{column_tiles * value_tiles}, GATHER_THREADS, GATHER_SHARED}, &job,
-                    sizeof job);
+                    (struct grid){{column_tiles * value_tiles}, GATHER_THREADS, GATHER_SHARED},
+                    &job, sizeof job);
 }
 
 static void record_pass(struct builder *b, struct subtree tree, struct region gradient)

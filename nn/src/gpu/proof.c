@@ -27,9 +27,9 @@ struct proof {
     struct given_samples given;
     float *x, *values, *targets; /* (inputs, samples), (samples, inputs) and (outputs, samples) */
     uint32_t *labels;
-    float *state;     /* the weights, and two vectors of the optimizer */
-    float *gradient;  /* the CPU's */
-    float *fetched;   /* a vector, or the outputs of a program */
+    float *state;    /* the weights, and two vectors of the optimizer */
+    float *gradient; /* the CPU's */
+    float *fetched;  /* a vector, or the outputs of a program */
     struct nn_result result, *results;
 };
 
@@ -160,7 +160,8 @@ static int prove_gradient(struct proof *p)
     if (!p->result.finite)
         return check(p, !p->results[0].finite, "a gradient that is not finite");
     for (size_t i = 0; i < p->leaves; i++)
-        is_right &= p->results[i].loss == p->result.loss && p->results[i].correct == p->result.correct;
+        is_right &=
+            p->results[i].loss == p->result.loss && p->results[i].correct == p->result.correct;
     return check(p, is_right && are_same(p->fetched, p->gradient, p->model->parameters),
                  "the model's gradient");
 }
@@ -189,7 +190,8 @@ static int prove_step(struct proof *p, const struct nn_optim *optim)
         return check(p, finite == 0, "a step that is not finite");
     for (uint32_t vector = vectors + 1; vector-- > 0;) {
         if (nn_executor_fetch(executor, (enum nn_vector)vector, p->fetched) < 0 ||
-            check(p, finite == 1 && are_same(p->fetched, p->state + vector * parameters, parameters),
+            check(p,
+                  finite == 1 && are_same(p->fetched, p->state + vector * parameters, parameters),
                   "the optimizer's step") < 0)
             return executor->status;
     }

@@ -5,9 +5,9 @@
 /*
  * The samples of a dataset on a device, as the rows of kernels/gather_jobs.h.
  *
- * DESIGN: a sample gets the next free row when it is first used, and stays there.  Once the rows are
- * taken, the other samples are streamed: they go to a buffer that the next program overwrites.  So
- * what a program adds is one range of each, however the samples are ordered, and whether or not
+ * DESIGN: a sample gets the next free row when it is first used, and stays there.  Once the rows
+ * are taken, the other samples are streamed: they go to a buffer that the next program overwrites.
+ * So what a program adds is one range of each, however the samples are ordered, and whether or not
  * the host has all of them yet.
  */
 #include "kernels/gather_jobs.h"

@@ -22,8 +22,8 @@ struct run {
     struct nn_executor *executor;
     size_t slot;
     const struct cached_program *program;
-    uint64_t given_at; /* of the first row of given samples */
-    size_t given_rows; /* that are staged */
+    uint64_t given_at;   /* of the first row of given samples */
+    size_t given_rows;   /* that are staged */
     size_t first, count; /* the caller's steps or samples */
 };
 
@@ -255,7 +255,8 @@ int run_gradient(struct nn_executor *executor, const struct nn_share *share,
     /* The gradient is queued behind the run, which by then has read the slot's rows. */
     if (begin_run(&run, &shape) < 0 || set_share(&run, 0, share, given) < 0 ||
         submit_run(&run, false) < 0 ||
-        executor_fetch(executor, grad, region_part(executor->resident.gradients, 0, parameters)) < 0)
+        executor_fetch(executor, grad, region_part(executor->resident.gradients, 0, parameters)) <
+            0)
         return executor->status;
     read_leaves(&run, 0, results);
     results[0].finite &= nn_all_finite(grad, parameters);
@@ -388,7 +389,8 @@ static int start_forward(struct run *run, const struct forward *f)
     struct program_shape shape = {.kind = f->given ? PROGRAM_INFER : PROGRAM_EVALUATE,
                                   .samples = is_lone ? 1 : 4,
                                   .steps = 1,
-                                  .targets = f->given ? 0 : executor_targets(executor->config.test)};
+                                  .targets =
+                                      f->given ? 0 : executor_targets(executor->config.test)};
 
     run->count = is_lone ? 1 : size_min(f->lone - run->first, executor->forward_max);
     while (shape.samples < run->count)
@@ -472,6 +474,6 @@ int run_inference(struct nn_executor *executor, const struct given_samples *give
 int nn_executor_infer(struct nn_executor *executor, const float *samples, size_t count,
                       float *outputs)
 {
-    return run_inference(executor, &(struct given_samples){.values = samples, .count = count}, count,
-                         outputs);
+    return run_inference(executor, &(struct given_samples){.values = samples, .count = count},
+                         count, outputs);
 }

@@ -49,7 +49,8 @@ static struct hash_job job_of(struct recorder *recorder, const struct weights_ha
 void weights_hash_record_step(struct recorder *recorder, const struct weights_hash *hash,
                               uint32_t step)
 {
-    const uint64_t sums = hash->sums.count / hash->steps, result = hash->results.count / hash->steps;
+    const uint64_t sums = hash->sums.count / hash->steps,
+                   result = hash->results.count / hash->steps;
     struct hash_job job = job_of(recorder, hash);
     const size_t blocks = div_ceil((size_t)job.blocks * HASH_LANES / 2, HASH_THREADS);
 
@@ -68,7 +69,8 @@ void weights_hash_record_end(struct recorder *recorder, const struct weights_has
     job.sums = recorder_reads(recorder, hash->sums);
     job.result = recorder_writes(recorder, hash->results);
     recorder_launch(recorder, "hash_chain",
-                    (struct grid){{hash->steps}, HASH_THREADS, HASH_CHAIN_SHARED}, &job, sizeof job);
+                    (struct grid){{hash->steps}, HASH_THREADS, HASH_CHAIN_SHARED}, &job,
+                    sizeof job);
 }
 
 static uint64_t word_at(const uint8_t *bytes, size_t idx)

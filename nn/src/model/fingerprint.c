@@ -101,6 +101,13 @@ out:
     return err;
 }
 
+void fingerprint_samples(const struct nn_model *model, size_t count, float *x, uint32_t *labels)
+{
+    fill(6, x, count * model->inputs);
+    for (size_t i = 0; i < count; i++)
+        labels[i] = (uint32_t)(i % model->outputs);
+}
+
 /* One leaf of samples that nobody has to send. */
 static int print_leaf(struct prints *prints, const struct nn_model *model, uint64_t seed,
                       size_t leaf)
@@ -119,9 +126,7 @@ static int print_leaf(struct prints *prints, const struct nn_model *model, uint6
     if (err < 0)
         goto out;
     nn_model_init(model, seed, weights);
-    fill(6, x, leaf * model->inputs);
-    for (size_t i = 0; i < leaf; i++)
-        labels[i] = (uint32_t)(i % model->outputs);
+    fingerprint_samples(model, leaf, x, labels);
     nn_gradient(scratch, weights, &(struct nn_batch){.x = x, .labels = labels, .count = leaf},
                 gradient, &result);
     add(prints, weights, model->parameters * sizeof *weights);

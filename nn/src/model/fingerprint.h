@@ -16,6 +16,9 @@ struct probes {
 /* The probes of nn_fingerprint. */
 extern const struct probes fingerprint_probes;
 
+/* The synthetic leaf of a model: x (inputs, count) and labels (count). */
+void fingerprint_samples(const struct nn_model *model, size_t count, float *x, uint32_t *labels);
+
 int fingerprint_compute(const struct probes *probes, const struct nn_model *model, uint64_t seed,
                         size_t leaf, uint64_t *out);
 

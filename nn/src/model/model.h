@@ -28,6 +28,12 @@ struct nn_model {
 int model_build(struct nn_model **out, const struct nn_description *description,
                 const struct wiring *wiring, struct nn_error *error);
 
+/* Do its class weights apply?  Targets are classes only if they are one yes or no. */
+static inline bool model_weighs_samples(const struct nn_model *model, bool has_targets)
+{
+    return model->weighted_classes > (has_targets ? model->outputs : 0);
+}
+
 /* The place in the list of the layer that has this tensor. */
 uint32_t model_layer_of(const struct nn_model *model, uint32_t tensor);
 

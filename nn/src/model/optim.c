@@ -3,6 +3,7 @@
 #include "optim.h"
 
 #include "../base/elementary.h"
+#include "../formulas/clip.h"
 
 #include <assert.h>
 #include <float.h>
@@ -112,14 +113,12 @@ bool next_stretch(const struct nn_model *model, uint32_t *idx, struct stretch *o
 
 double clip_factor(const struct nn_optim *optim, uint64_t samples, double squares)
 {
-    const double norm = __builtin_sqrt(squares) / (double)samples;
-
-    return norm > optim->clip ? optim->clip / norm : 1.0;
+    return shortening(optim->clip, samples, squares);
 }
 
 float gradient_scale(uint64_t samples, double clip)
 {
-    return (float)(1.0 / (double)samples * clip);
+    return scale_of_mean(samples, clip);
 }
 
 /*

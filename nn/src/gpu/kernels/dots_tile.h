@@ -50,7 +50,8 @@ INLINE void find_sources(struct sources *s, const struct dots_job job, uint32_t 
     s->row_steps = is_last ? job.row_steps[1] : job.row_steps[0];
     s->steps = job.out[0] * s->row_steps.by;
     UNROLLED (k, ROW_LOADS) {
-        const uint32_t unit = BLOCK_Z * job.units + least(top + loader + k * LOADERS, job.units - 1);
+        const uint32_t unit =
+            BLOCK_Z * job.units + least(top + loader + k * LOADERS, job.units - 1);
 
         s->dy[k] = job.dy + unit * job.out[0] * job.out[1] * job.columns.count + leaf;
     }
@@ -123,9 +124,9 @@ INLINE void fill_ones(SHARED float *shared, const struct sources *s)
         if (line >= COLS || s->is_weight[k])
             continue;
         UNROLLED (stage, STAGES) {
-            store4_shared(
-                shared + stage * STAGE_FLOATS + (ROWS + line) * LINE + THREAD % LINE_QUADS * 4,
-                ones);
+            store4_shared(shared + stage * STAGE_FLOATS + (ROWS + line) * LINE +
+                              THREAD % LINE_QUADS * 4,
+                          ones);
         }
     }
 }
@@ -156,10 +157,12 @@ INLINE void store_rows(GLOBAL float *memory, SHARED float *shared, const struct 
 
     BARRIER();
     UNROLLED (j, OWN_COLS)
-        shared[(down * COLS + across + j * ACROSS) * (SUM_LANES + 1) + THREAD % SUM_LANES] = sums[j];
+        shared[(down * COLS + across + j * ACROSS) * (SUM_LANES + 1) + THREAD % SUM_LANES] =
+            sums[j];
     BARRIER();
     if (THREAD < DOWN * COLS && row < job.units && col < job.weights + job.has_bias) {
-        const uint32_t offset = col < job.weights ? unit * job.weights + col : job.bias_offset + unit;
+        const uint32_t offset =
+            col < job.weights ? unit * job.weights + col : job.bias_offset + unit;
 
         memory[job.parts + BLOCK_Y * job.part_floats + offset] =
             sum_of_lanes(shared + THREAD * (SUM_LANES + 1));

@@ -15,5 +15,6 @@ KERNEL(flip_weights, flip_job, CONV_THREADS, 4)
     const uint32_t kernel = unit * job.channels.by + channel - group * job.channels.by;
     const uint32_t row = kernel * job.kernel[0] + job.last_tap[0] - y * job.stride[0];
 
-    memory[job.to + i] = memory[job.from + row * job.kernel[1] + job.last_tap[1] - x * job.stride[1]];
+    memory[job.to + i] =
+        memory[job.from + row * job.kernel[1] + job.last_tap[1] - x * job.stride[1]];
 }

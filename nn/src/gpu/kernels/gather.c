@@ -34,7 +34,8 @@ INLINE float value_of(GLOBAL const float *memory, SHARED const float *table,
     if (source.kind == ROW_NONE || idx >= job.inputs + job.answer_count)
         return 0.0f;
     if (idx >= job.inputs)
-        return row[(source.kind == ROW_BYTES ? (job.inputs + 3) / 4 : job.inputs) + idx - job.inputs];
+        return row[(source.kind == ROW_BYTES ? (job.inputs + 3) / 4 : job.inputs) + idx -
+                   job.inputs];
     const uint32_t origin = origin_of(job, source, idx);
 
     if (origin == job.inputs)
@@ -48,7 +49,8 @@ KERNEL(gather, gather_job, GATHER_THREADS, 2)
 {
     GLOBAL const struct sample_source *sources =
         (GLOBAL const struct sample_source *)(GLOBAL const void *)(memory + job.sources);
-    const uint32_t value_tile = quotient(BLOCK_X, job.column_tiles), top = value_tile * GATHER_VALUES;
+    const uint32_t value_tile = quotient(BLOCK_X, job.column_tiles),
+                   top = value_tile * GATHER_VALUES;
     const uint32_t left = (BLOCK_X - value_tile * job.column_tiles.by) * GATHER_COLUMNS;
     const uint32_t lane = THREAD % WARP, warp = THREAD / WARP;
     SHARED float *tile = shared + GATHER_THREADS;

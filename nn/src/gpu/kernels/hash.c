@@ -18,7 +18,8 @@ INLINE GLOBAL struct hash_result *results_of(GLOBAL float *memory, const struct 
 /* A thread sums two neighbouring lanes of a block, since each also takes the other's input. */
 KERNEL(hash_blocks, hash_job, HASH_THREADS, 2)
 {
-    const uint32_t idx = BLOCK_X * HASH_THREADS + THREAD, block = idx / PAIRS, lane = idx % PAIRS * 2;
+    const uint32_t idx = BLOCK_X * HASH_THREADS + THREAD, block = idx / PAIRS,
+                   lane = idx % PAIRS * 2;
     const uint32_t tail = least(job.count, HASH_BLOCK_FLOATS);
     uint64_t sums[2] = {0, 0};
 
@@ -32,7 +33,8 @@ KERNEL(hash_blocks, hash_job, HASH_THREADS, 2)
 
         load4(words, memory + (job.weights + offset));
         UNROLLED (k, 2) {
-            const uint64_t value = (uint64_t)bits_of(words[2 * k + 1]) << 32 | bits_of(words[2 * k]);
+            const uint64_t value =
+                (uint64_t)bits_of(words[2 * k + 1]) << 32 | bits_of(words[2 * k]);
             const uint64_t keyed = value ^ constants_of(memory, job)->secret[stripe + lane + k];
 
             sums[k] += (keyed & 0xffffffffu) * (keyed >> 32);

@@ -6,7 +6,8 @@
 
 enum { PARTS_THREADS = 128, PARTS_MAX = 4096 };
 
-/* Adds vectors of `count` floats, `stride` apart, as the tree of leaves.  `sum` may be the first. */
+/* Adds vectors of `count` floats, `stride` apart, as the tree of leaves.  `sum` may be the first.
+ */
 struct parts_job {
     place parts, sum;
     uint32_t count, stride, part_count;

@@ -2,9 +2,9 @@
 /*
  * The four kernels of product_jobs.h for the tile that TILE names.  A file includes this once.
  *
- * DESIGN: the terms are cut into pieces of DEPTH, which also end where a leaf ends.  While the block
- * multiplies one piece in shared memory, the next STAGES - 1 are on their way there.  A short piece
- * is not padded with zeros, since that would turn a sum of -0 into +0.
+ * DESIGN: the terms are cut into pieces of DEPTH, which also end where a leaf ends.  While the
+ * block multiplies one piece in shared memory, the next STAGES - 1 are on their way there.  A short
+ * piece is not padded with zeros, since that would turn a sum of -0 into +0.
  */
 #include "activations.h"
 #include "common.h"
@@ -290,22 +290,26 @@ INLINE void store_quads(GLOBAL float *memory, const struct product_job job, cons
         rows[i] = BLOCK_Z * job.y_batch + row * job.y_stride;
     }
     UNROLLED (q, OWN_COLS / 4)
-        cols[q] = column_offset(job, kind, least(b.x.first + position_of(b.x, 4 * q), job.cols - 4));
+        cols[q] =
+            column_offset(job, kind, least(b.x.first + position_of(b.x, 4 * q), job.cols - 4));
     if (job.y.adds) {
-        EACH_SUM {
+        EACH_SUM
+        {
             if (j % 4 == 0)
                 load4(other, memory + (job.y.at + rows[i] + cols[j / 4]));
             sums->at[i][j] += other[j % 4];
         }
     }
     if (job.y.gate.kind != ACTIVATION_NONE) {
-        EACH_SUM {
+        EACH_SUM
+        {
             if (j % 4 == 0)
                 load4(other, memory + (job.y.gate_outputs + rows[i] + cols[j / 4]));
             sums->at[i][j] = slope(job.y.gate, sums->at[i][j], other[j % 4]);
         }
     }
-    EACH_SUM {
+    EACH_SUM
+    {
         if (j % 4 == 0 && b.a.first + position_of(b.a, i) < job.rows &&
             b.x.first + position_of(b.x, j) < job.cols)
             store4(memory + (job.y.at + rows[i] + cols[j / 4]), &sums->at[i][j]);
@@ -315,7 +319,8 @@ INLINE void store_quads(GLOBAL float *memory, const struct product_job job, cons
 INLINE void store_floats(GLOBAL float *memory, const struct product_job job, const struct block b,
                          const struct sums *sums)
 {
-    EACH_SUM {
+    EACH_SUM
+    {
         const uint32_t row = b.a.first + position_of(b.a, i), col = b.x.first + position_of(b.x, j);
 
         if (row < job.rows && col < job.cols)
@@ -332,25 +337,24 @@ INLINE struct block block_of(const struct product_job job, const enum product_ki
     const uint32_t lane = THREAD % 32, warp = THREAD / 32;
     const uint32_t col_tile = quotient(BLOCK_X, job.row_tiles);
     const uint32_t batch = kind == PRODUCT_LEAVES ? quotient(BLOCK_Z, job.parts) : BLOCK_Z;
-    struct block b = {
-        .a = {.is_along = kind != PRODUCT_TRANSPOSED,
-              .side = ROWS,
-              .own = OWN_ROWS,
-              .threads = DOWN,
-              .thread = warp / (ACROSS / 8) * 4 + (lane >> 3 & 2) + (lane >> 1 & 1),
-              .at = job.a + batch * job.a_batch,
-              .stride = job.a_stride,
-              .first = (BLOCK_X - col_tile * job.row_tiles.by) * ROWS,
-              .count = job.rows},
-        .x = {.is_along = kind == PRODUCT_LEAVES,
-              .side = COLS,
-              .own = OWN_COLS,
-              .threads = ACROSS,
-              .thread = warp % (ACROSS / 8) * 8 + (lane >> 1 & 6) + (lane & 1),
-              .at = job.x + batch * job.x_batch,
-              .stride = job.x_stride,
-              .first = col_tile * COLS,
-              .count = job.cols}};
+    struct block b = {.a = {.is_along = kind != PRODUCT_TRANSPOSED,
+                            .side = ROWS,
+                            .own = OWN_ROWS,
+                            .threads = DOWN,
+                            .thread = warp / (ACROSS / 8) * 4 + (lane >> 3 & 2) + (lane >> 1 & 1),
+                            .at = job.a + batch * job.a_batch,
+                            .stride = job.a_stride,
+                            .first = (BLOCK_X - col_tile * job.row_tiles.by) * ROWS,
+                            .count = job.rows},
+                      .x = {.is_along = kind == PRODUCT_LEAVES,
+                            .side = COLS,
+                            .own = OWN_COLS,
+                            .threads = ACROSS,
+                            .thread = warp % (ACROSS / 8) * 8 + (lane >> 1 & 6) + (lane & 1),
+                            .at = job.x + batch * job.x_batch,
+                            .stride = job.x_stride,
+                            .first = col_tile * COLS,
+                            .count = job.cols}};
 
     if (kind == PRODUCT_WINDOW)
         b.corner = corner_of(job.window, b.x);

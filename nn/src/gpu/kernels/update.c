@@ -17,7 +17,8 @@ INLINE uint32_t stretch_end(GLOBAL const float *memory, const struct update_job 
 }
 
 /* Bit e is set if parameter first + e exists and is trained. */
-INLINE uint32_t trained_mask(GLOBAL const float *memory, const struct update_job job, uint32_t first)
+INLINE uint32_t trained_mask(GLOBAL const float *memory, const struct update_job job,
+                             uint32_t first)
 {
     uint32_t low = 0, high = job.stretch_count - 1, mask = 0;
 

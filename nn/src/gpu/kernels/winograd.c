@@ -14,10 +14,10 @@ enum { TILE = WINOGRAD_TILE, PATCH = WINOGRAD_PATCH, TAPS = 3 };
 /* A thread's tile.  A last tile with one or two outputs starts a pixel early. */
 struct tile {
     bool exists;
-    uint32_t top, left;       /* these wrap around above and left of the image */
-    uint32_t skip_y, skip_x;  /* its first outputs, which belong to the tile before it */
-    uint32_t pixel;           /* the offset of (top, left) in the image */
-    place point;              /* the first */
+    uint32_t top, left;      /* these wrap around above and left of the image */
+    uint32_t skip_y, skip_x; /* its first outputs, which belong to the tile before it */
+    uint32_t pixel;          /* the offset of (top, left) in the image */
+    place point;             /* the first */
     uint32_t point_stride;
 };
 
@@ -99,7 +99,8 @@ KERNEL(winograd_output_gradient, tiles_job, CONV_THREADS, 4)
         return;
     UNROLLED (j, TILE) {
         UNROLLED (i, TILE)
-            line[i] = is_output(job, t, i, j) ? memory[job.image.at + pixel_of(job, t, i, j)] : 0.0f;
+            line[i] =
+                is_output(job, t, i, j) ? memory[job.image.at + pixel_of(job, t, i, j)] : 0.0f;
         output_to_points(line, half_done + j, TILE);
     }
     UNROLLED (i, PATCH) {
@@ -119,7 +120,8 @@ INLINE void load_outputs(float to[TILE * TILE], GLOBAL const float *memory,
     }
 }
 
-/* It serves both ways: forward it has a bias and an activation, and backward a gradient's target. */
+/* It serves both ways: forward it has a bias and an activation, and backward a gradient's target.
+ */
 KERNEL(winograd_output, tiles_job, CONV_THREADS, 4)
 {
     const struct tile t = tile_of(job);

@@ -27,28 +27,28 @@ static void direct_output(const struct gpu_pass *pass)
     const struct nn_layer *l = &node->layer;
     const uint32_t units = l->units / l->groups, terms = (uint32_t)node_fan_in(node);
     const uint32_t columns = pass->columns.count, plane = plane_of(pass, node->out);
-    const struct product_job job = {
-        .rows = units,
-        .cols = plane,
-        .terms = terms,
-        .a = gpu_reads_weight(pass),
-        .x = recorder_reads(pass->recorder, pass->x[0]),
-        .start = gpu_reads_bias(pass),
-        .a_stride = terms,
-        .y_stride = plane,
-        .a_batch = units * terms,
-        .x_batch = node->in.channels / l->groups * plane_of(pass, node->in),
-        .y_batch = units * plane,
-        .y = {.at = recorder_writes(pass->recorder, pass->y)},
-        .activation = gpu_activation(pass->activation),
-        .window = {.size = {node->in.height, node->in.width},
-                   .stride = {l->stride[0], l->stride[1]},
-                   .pad = {(int32_t)l->pad[0], (int32_t)l->pad[1]},
-                   .samples = divisor_of(columns),
-                   .out_width = divisor_of(node->out.width),
-                   .taps_across = divisor_of(l->kernel[1]),
-                   .middle = divisor_of(l->kernel[0]),
-                   .y_step = {node->out.width * columns, columns}}};
+    const struct product_job job = {.rows = units,
+                                    .cols = plane,
+                                    .terms = terms,
+                                    .a = gpu_reads_weight(pass),
+                                    .x = recorder_reads(pass->recorder, pass->x[0]),
+                                    .start = gpu_reads_bias(pass),
+                                    .a_stride = terms,
+                                    .y_stride = plane,
+                                    .a_batch = units * terms,
+                                    .x_batch =
+                                        node->in.channels / l->groups * plane_of(pass, node->in),
+                                    .y_batch = units * plane,
+                                    .y = {.at = recorder_writes(pass->recorder, pass->y)},
+                                    .activation = gpu_activation(pass->activation),
+                                    .window = {.size = {node->in.height, node->in.width},
+                                               .stride = {l->stride[0], l->stride[1]},
+                                               .pad = {(int32_t)l->pad[0], (int32_t)l->pad[1]},
+                                               .samples = divisor_of(columns),
+                                               .out_width = divisor_of(node->out.width),
+                                               .taps_across = divisor_of(l->kernel[1]),
+                                               .middle = divisor_of(l->kernel[0]),
+                                               .y_step = {node->out.width * columns, columns}}};
 
     product_launch(pass->recorder, PRODUCT_WINDOW, job, l->groups);
 }

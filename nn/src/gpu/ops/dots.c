@@ -15,7 +15,7 @@ struct tile {
 };
 
 #define SHAPE(name, own_rows, own_cols, down, across, depth, stages, blocks)                       \
-    "dots_" #name, (own_rows) * (down), (own_cols) * (across), (down) * (across) * SUM_LANES,      \
+    "dots_" #name, (own_rows) * (down), (own_cols) * (across), (down) * (across)*SUM_LANES,        \
         ((own_rows) * (down) + (own_cols) * (across)) * DOTS_LINE(depth) * (stages)
 
 static const struct tile tiles[] = {{DOTS_2X2(SHAPE), 6, 12},
@@ -47,7 +47,8 @@ static const struct tile *choose_tile(const struct recorder *recorder, size_t ro
 static struct dots_job job_of(const struct gpu_pass *pass)
 {
     const struct node *node = pass->node;
-    const uint32_t rows = node->layer.kind == NN_CONV ? (uint32_t)conv_sum_rows(node, pass->pool) : 1;
+    const uint32_t rows =
+        node->layer.kind == NN_CONV ? (uint32_t)conv_sum_rows(node, pass->pool) : 1;
     const uint32_t samples[2] = {pass->columns.leaf, pass->columns.last_leaf};
     struct dots_job job = {.units = node->layer.units,
                            .has_bias = !node->layer.no_bias,
@@ -70,8 +71,9 @@ static void launch(const struct gpu_pass *pass, struct dots_job job, uint32_t gr
     const size_t floats = (size_t)pass->node->layer.units * cols;
     const size_t row_tiles = div_ceil(job.units, tile->rows);
     const struct region parts = gpu_leaf_parts(pass, offset, floats);
-    const struct grid grid = {
-        {row_tiles * div_ceil(cols, tile->cols), leaves, groups}, tile->threads, tile->shared_floats};
+    const struct grid grid = {{row_tiles * div_ceil(cols, tile->cols), leaves, groups},
+                              tile->threads,
+                              tile->shared_floats};
 
     job.row_tiles = divisor_of(row_tiles);
     job.dy = recorder_reads(pass->recorder, pass->dy);

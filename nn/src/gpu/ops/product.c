@@ -14,7 +14,7 @@ struct tile {
 };
 
 #define SHAPE(name, own_rows, own_cols, down, across, depth, stages, blocks)                       \
-    #name, (own_rows) * (down), (own_cols) * (across), (down) * (across), depth, stages
+#name, (own_rows) * (down), (own_cols) * (across), (down) * (across), depth, stages
 
 static const struct tile tiles[] = {{PRODUCT_8X32(SHAPE), 6, 9},
                                     {PRODUCT_8X128(SHAPE), 15, 18},

@@ -14,14 +14,14 @@ static struct tiles_job tiles_of(const struct gpu_pass *pass, struct nn_shape im
     const size_t across = div_ceil(outputs.width, WINOGRAD_TILE);
     const size_t tiles = div_ceil(outputs.height, WINOGRAD_TILE) * across;
 
-    return (struct tiles_job){
-        .channels = image.channels,
-        .size = {image.height, image.width},
-        .outputs = {outputs.height, outputs.width},
-        .tiles_across = divisor_of(across),
-        .columns = columns,
-        .tile_columns = gpu_columns(columns.leaves, tiles * columns.leaf, tiles * columns.last_leaf),
-        .samples = {divisor_of(columns.leaf), divisor_of(columns.last_leaf)}};
+    return (struct tiles_job){.channels = image.channels,
+                              .size = {image.height, image.width},
+                              .outputs = {outputs.height, outputs.width},
+                              .tiles_across = divisor_of(across),
+                              .columns = columns,
+                              .tile_columns = gpu_columns(columns.leaves, tiles * columns.leaf,
+                                                          tiles * columns.last_leaf),
+                              .samples = {divisor_of(columns.leaf), divisor_of(columns.last_leaf)}};
 }
 
 static uint64_t points_floats(const struct tiles_job *job)
