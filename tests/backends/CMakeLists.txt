@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: MIT
 #
-# Every back end against the scalar reference.  compare_backends --help shows how to replay a seed.
+# Every back end against the scalar reference.  A failure prints the options that replay it.
+
+# test_workloads checks that so many seeds reach every layer, fusion, loss and optimizer.
+set(gate_seeds 77)
 
 function(backends_options target)
   target_include_directories(${target} PRIVATE ${PROJECT_SOURCE_DIR})
@@ -25,3 +28,6 @@ backends_options(compare_backends)
 target_link_libraries(compare_backends PRIVATE backends Threads::Threads)
 set_target_properties(compare_backends PROPERTIES
   RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
+
+gradwire_test(NAME test_workloads SOURCES test_workloads.c LIBS backends nn LABELS nn)
+target_compile_definitions(test_workloads PRIVATE GATE_SEEDS=${gate_seeds})

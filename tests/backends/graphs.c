@@ -260,9 +260,11 @@ static void add_join(struct builder *b, enum nn_kind kind, int32_t other)
 /* Some of the layers that the plan can fuse with a convolution. */
 static void add_conv_tail(struct builder *b)
 {
-    if (one_in(b, 4))
+    const bool pools_first = one_in(b, 2);
+
+    if (pools_first)
         add_plain_pool(b);
-    if (one_in(b, 3))
+    if (one_in(b, pools_first ? 2 : 3))
         add_norm(b, NN_BATCH_NORM);
     if (!one_in(b, 4))
         add_activation(b);

@@ -91,19 +91,18 @@ static bool diverge(struct outcome *out, const struct backend *backend, struct r
 {
     enum { STEPS_MAX = 3 };
     const struct workload *w = runner->workload;
-    const enum fault fault = (enum fault)(w->config.seed % FAULTS);
     size_t count = w->step_count < STEPS_MAX ? w->step_count : STEPS_MAX;
     struct nn_step steps[WORKLOAD_STEPS_MAX];
     struct trained trained;
     bool ok = true;
 
     trained_open(&trained, w, steps);
-    if (fault == FAULT_HUGE_RATE) {
+    if (w->fault == FAULT_HUGE_RATE) {
         steps[count / 2].optim.lr = 1e300;
     } else {
         float *grad = must_floats(nn_model_parameters(w->model));
 
-        spoil_weights(w->model, fault, trained.weights);
+        spoil_weights(w->model, w->fault, trained.weights);
         ok = backend->gradient(runner, trained.weights, grad, trained.results);
         out->is_faulty_gradient_finite = are_finite(trained.results, leaves_max(w));
         count = 1;

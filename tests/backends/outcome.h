@@ -7,9 +7,6 @@
 
 enum check { CHECK_GRADIENT, CHECK_EVALUATE, CHECK_INFER, CHECK_DIVERGE, CHECK_TRAIN, CHECKS };
 
-/* Ways to make a step's loss, its gradient alone, or its new weights alone, not finite. */
-enum fault { FAULT_NAN_WEIGHTS, FAULT_HUGE_BIAS, FAULT_HUGE_RATE, FAULTS };
-
 struct trained {
     size_t finite; /* steps */
     float *weights, *state;

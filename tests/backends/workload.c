@@ -16,12 +16,16 @@
 /* The most arithmetic that a gradient of a random graph, or its training, is meant to take. */
 static const double flops_max[LISTS] = {[LIST_SMALL] = 6e6, [LIST_LARGE] = 2e9};
 
+enum { MANY_STEPS = 43 };
+
+static_assert((int)MANY_STEPS <= (int)WORKLOAD_STEPS_MAX, "a workload holds them");
+
 /* ---------- the model ---------- */
 
 static void tune(struct workload *w, struct random *random)
 {
     const uint32_t head = nn_model_head(w->model);
-    struct nn_tuning tuning = {.weighs_classes = random_one_in(random, 4)};
+    struct nn_tuning tuning = {.weighs_classes = random_one_in(random, 3)};
     const bool freezes = random_one_in(random, 4);
     const uint32_t trained = random_one_in(random, 2) ? head : model_layer_of(w->model, 0);
     struct nn_error error;
@@ -97,7 +101,7 @@ static void draw_sizes(struct workload *w, struct random *random, enum workload_
     static const uint32_t small_leaves[] = {1, 1, 2, 3, 4, 5, 7, 8, 8, 12, 16, 17, 32, 32, 33, 70};
     static const uint32_t large_leaves[] = {1, 3, 8, 8, 16, 32, 32, 33, 64, 100, 128, 256, 300};
     static const uint32_t counts[] = {1, 2, 3, 3, 4, 5, 6, 7, 8, 11, 19, 37};
-    static const uint32_t step_counts[] = {1, 2, 3, 5, 9, 43};
+    static const uint32_t step_counts[] = {1, 2, 3, 5, 9};
     const double samples_max = flops_max[list] / sample_cost(w->model);
     uint32_t leaf =
         list == LIST_LARGE ? RANDOM_PICK(random, large_leaves) : RANDOM_PICK(random, small_leaves);
@@ -112,6 +116,8 @@ static void draw_sizes(struct workload *w, struct random *random, enum workload_
         w->config.batch_max -= random_between(random, 0, leaf - 1);
     w->step_count =
         at_most(RANDOM_PICK(random, step_counts), samples_max / w->config.batch_max + 1);
+    if (samples_max / w->config.batch_max >= MANY_STEPS / 2 && random_one_in(random, 3))
+        w->step_count = MANY_STEPS;
 }
 
 static void draw_test_sizes(struct workload *w, struct random *random)
@@ -340,6 +346,7 @@ void workload_open(struct workload *out, const struct workload_options *options)
     draw_test_sizes(out, &random);
     draw_data(out, &random);
     draw_steps(out, &random);
+    out->fault = (enum fault)(options->seed % FAULTS);
     out->config.model = out->model;
     out->config.train = out->train;
     out->config.test = out->test;

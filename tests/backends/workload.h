@@ -24,6 +24,9 @@ struct workload_options {
     bool may_round;
 };
 
+/* Ways to make a step's loss, its gradient alone, or its new weights alone, not finite. */
+enum fault { FAULT_NAN_WEIGHTS, FAULT_HUGE_BIAS, FAULT_HUGE_RATE, FAULTS };
+
 enum { WORKLOAD_STEPS_MAX = 48 };
 
 struct workload {
@@ -40,6 +43,8 @@ struct workload {
     size_t step_count;
     size_t first_call_steps; /* the others are taken in a second call */
     bool hashes;             /* of the weights after each step */
+
+    enum fault fault;
 
     uint64_t test_first, test_count;
     float *samples; /* (sample_count, inputs), to predict from */
