@@ -34,6 +34,7 @@ endif()
 set(NN_HAS_PTX ${has_ptx} CACHE INTERNAL "Whether this build has kernels for NVIDIA's cards")
 message(STATUS "Kernels for NVIDIA's cards: ${NN_HAS_PTX}")
 
+# A clang that finds a CUDA toolkit would write that version of PTX, which older drivers refuse.
 function(nn_compile_ptx source output)
   add_custom_command(OUTPUT ${output}
     COMMAND ${CMAKE_C_COMPILER_LAUNCHER} ${NN_CLANG} -std=c17 -O3 -ffreestanding
@@ -41,7 +42,7 @@ function(nn_compile_ptx source output)
       -Xclang -fconvergent-functions -Xclang -fdenormal-fp-math-f32=preserve-sign
       -ffp-contract=off -fno-math-errno -fno-strict-aliasing
       -mllvm -pragma-unroll-threshold=1000000 -Werror=implicit-function-declaration
-      -Wno-unknown-cuda-version -MD -MT ${output} -MF ${output}.d -S ${source} -o ${output}
+      --cuda-path=/dev/null -MD -MT ${output} -MF ${output}.d -S ${source} -o ${output}
     DEPENDS ${source}
     DEPFILE ${output}.d
     VERBATIM)
