@@ -29,7 +29,7 @@
 
 set(nn_source ${PROJECT_SOURCE_DIR}/nn/src)
 file(GLOB kernel_sources CONFIGURE_DEPENDS ${nn_source}/gpu/kernels/*.c)
-list(APPEND kernel_sources test_kernels.c)
+list(APPEND kernel_sources kernels/test_kernels.c)
 
 # It has its own checks and no sanitizer, so that its fibers work and any program can load it.
 add_library(stand_in SHARED stand_in/base.c stand_in/driver.c stand_in/fiber.c stand_in/graph.c
@@ -74,12 +74,15 @@ add_library(test_drivers STATIC EXCLUDE_FROM_ALL rig.c ${nn_source}/gpu/device.c
   ${nn_source}/gpu/drivers/opencl.c ${nn_source}/gpu/drivers/support.c ${nn_source}/base/fail.c)
 target_include_directories(test_drivers PUBLIC ${PROJECT_SOURCE_DIR} ${PROJECT_SOURCE_DIR}/nn/include)
 target_compile_definitions(test_drivers PUBLIC _POSIX_C_SOURCE=200809L)
-target_link_libraries(test_drivers PRIVATE gradwire_options PkgConfig::CHECK ${CMAKE_DL_LIBS})
-nn_embed_kernels(test_drivers test_kernels.c)
+target_link_libraries(test_drivers PRIVATE gradwire_options ${CMAKE_DL_LIBS})
+nn_embed_kernels(test_drivers kernels/test_kernels.c)
 
 gradwire_test(NAME test_driver SOURCES test_driver.c LIBS test_drivers)
 gradwire_use_stand_in(test_driver)
 gradwire_program_test(NAME test_driver_opencl PROGRAM test_driver ARGS opencl LABELS integration)
+
+gradwire_test(NAME test_driver_refusals SOURCES test_driver_refusals.c LIBS test_drivers)
+target_link_options(test_driver_refusals PRIVATE LINKER:--wrap=dlopen,--wrap=dlsym)
 
 gradwire_script_test(NAME gpu_embed LABELS checks quick COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/embed)
 

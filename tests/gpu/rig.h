@@ -3,8 +3,8 @@
 #define TESTS_GPU_RIG_H
 
 /* A device with some memory and a copy of it on the host, for the kernels of test_kernels.c. */
+#include "kernels/test_jobs.h"
 #include "nn/src/gpu/drivers/driver.h"
-#include "test_jobs.h"
 
 enum { RIG_FLOATS = 16384, RIG_INPUT = 64, RIG_MIDDLE = 4096, RIG_OUTPUT = 8192, RIG_BLOCKS = 8 };
 

@@ -123,7 +123,7 @@ START_TEST(driver__rounds_like_the_cpu_and_flushes)
                                               fmaf(a, b, -a),
                                               a / b,
                                               sqrtf(a),
-                                              (float)(factor / sqrt(a)),
+                                              (float)(factor / sqrt((double)a)),
                                               (float)(scaled - (float)scaled),
                                               0,
                                               0.5f + (float)(i % 4)};

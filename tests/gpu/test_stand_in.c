@@ -105,7 +105,8 @@ static const struct fatal_launch {
     {"test_exchange", {RIG_INPUT, RIG_OUTPUT, BUG_NONE, 0}, 64, 63, "beyond its shared memory"},
     {"test_exchange", {RIG_INPUT, RIG_OUTPUT, BUG_EARLY_RETURN, 0}, 64, 64, "is at the barrier"},
     {"test_copy", {RIG_INPUT + 1, RIG_OUTPUT, BUG_NONE, 0}, 64, 256, "a copy that is misaligned"},
-    {"test_copy", {RIG_INPUT, RIG_OUTPUT + 1, BUG_NONE, 0}, 64, 256, "a misaligned access"}};
+    {"test_copy", {RIG_INPUT, RIG_OUTPUT + 1, BUG_NONE, 0}, 64, 256, "a misaligned access"},
+    {"test_copy", {RIG_INPUT, RIG_OUTPUT, BUG_MISALIGNED_LOAD, 0}, 64, 256, "a misaligned access"}};
 
 START_TEST(stand_in__aborts_and_explains)
 {

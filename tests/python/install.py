@@ -232,6 +232,11 @@ class Wheel(unittest.TestCase):
         with zipfile.ZipFile(self.wheel) as archive:
             self.assertEqual([name for name in archive.namelist() if self.toolchain in archive.read(name)], [])
 
+    def test_the_node_has_kernels_for_nvidia_cards(self):
+        with zipfile.ZipFile(self.wheel) as archive:
+            with_ptx = [name for name in archive.namelist() if b".target sm_80" in archive.read(name)]
+        self.assertIn("gradwire-node", [Path(name).name for name in with_ptx])
+
     def test_each_bundled_library_is_listed_with_its_licence(self):
         (site,) = self.home.glob("env/lib/python3.*/site-packages")
         (folder,) = site.glob("gradwire-*.dist-info/licenses/bundled")

@@ -475,9 +475,9 @@ unsigned stand_in_event_destroy(cuda_event event)
 /* ---------- modules and graphs ---------- */
 
 /* A module is a copy of its image, which is PTX, or in a build without PTX the kernel's name. */
-/* NOLINTNEXTLINE(readability-non-const-parameter) */
 unsigned stand_in_module_load(cuda_module *module, const void *image, unsigned option_count,
-                              unsigned *options, void **values)
+                              unsigned *options, /* NOLINT(readability-non-const-parameter) */
+                              void **values)
 {
     struct card *card = begin_on_card();
     const size_t len = strlen(image) + 1;

@@ -140,6 +140,7 @@ static int start_driver(struct api *api, uint32_t *count, struct nn_error *error
         err = driver_claim(&starter, "CUDA", error);
     if (err)
         return err;
+    assert(api->init);
     unsigned status = api->init(0);
     if (status == CUDA_OK)
         status = api->device_count(&found);

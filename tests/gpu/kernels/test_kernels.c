@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* Kernels that use each word of the dialect. */
-#include "../../nn/src/gpu/kernels/common.h"
+#include "../../../nn/src/gpu/kernels/common.h"
 #include "test_jobs.h"
 
 /* Adds a number to one float for each thread of a grid of (3, 2, z) or (x, 1, 1) blocks. */
@@ -43,7 +43,8 @@ KERNEL(test_copy, test_job, TEST_THREADS, 1)
     else if (job.bug != BUG_NO_WAIT)
         COPIES_WAIT(0);
     BARRIER();
-    load4_shared(four, shared + 4 * (TEST_THREADS - 1 - THREAD));
+    const uint32_t mirror = TEST_THREADS - 1 - THREAD;
+    load4_shared(four, shared + (job.bug == BUG_MISALIGNED_LOAD ? mirror : 4 * mirror));
     store4(memory + job.to + first, four);
 }
 

@@ -3,7 +3,7 @@
 #define TESTS_GPU_TEST_JOBS_H
 
 /* The argument of all kernels in test_kernels.c. */
-#include "../../nn/src/gpu/kernels/jobs.h"
+#include "../../../nn/src/gpu/kernels/jobs.h"
 
 enum { TEST_THREADS = 64, TEST_RESULTS = 8 };
 
@@ -14,6 +14,7 @@ enum test_bug {
     BUG_NO_SECOND_BARRIER,
     BUG_NO_WAIT,
     BUG_SHORT_WAIT,
+    BUG_MISALIGNED_LOAD,
     BUG_EARLY_RETURN
 };
 
