@@ -31,7 +31,7 @@ static void move(const struct picture *p, int64_t down, int64_t right, float bla
 {
     const int64_t way = down * p->width + right;
 
-    for (int64_t i = 0; way != 0 && i < p->height; i++) {
+    for (int64_t i = 0; (down != 0 || right != 0) && i < p->height; i++) {
         int64_t row = way > 0 ? p->height - 1 - i : i;
 
         for (int64_t j = 0; j < p->width; j++) {
