@@ -139,21 +139,22 @@ static int upgrade_from_1(const struct config_reading *r, json_t *root)
     return keep_image_formats(r, root) || keep_table_encoding(r, root) ? -1 : 0;
 }
 
-/* `fast` has had a different arithmetic since format 3. */
-static int keep_fast_math(const struct config_reading *r, json_t *root)
+/* Release 0.9.0 had this name for the earlier arithmetic of `fast`, which differed by less than
+ * 1e-6.  It stored the name in format 3. */
+static int rename_fast_math(const struct config_reading *r, json_t *root)
 {
     const char *math = json_string_value(config_lookup(root, "model.math"));
 
-    if (!math || strcmp(math, "fast") != 0)
+    if (!math || strcmp(math, "fast-0.8") != 0)
         return 0;
-    return config_apply_set(r, root, "model.math=\"fast-0.8\"");
+    return config_apply_set(r, root, "model.math=\"fast\"");
 }
 
 int config_migration_upgrade(const struct config_reading *r, json_t *root, uint32_t format)
 {
     if (format <= 1 && upgrade_from_1(r, root) < 0)
         return -1;
-    if (format <= 2 && keep_fast_math(r, root) < 0)
+    if (format <= 3 && rename_fast_math(r, root) < 0)
         return -1;
     for (size_t i = 0; i < sizeof old_defaults / sizeof *old_defaults; i++) {
         const struct old_default *row = &old_defaults[i];

@@ -3,6 +3,7 @@
 #include <coordinator/store/checkpoint_migration.h>
 
 #include <cluster/config/config.h>
+#include <cluster/proto/release.h>
 #include <coordinator/store/json_reader.h>
 
 #include <stdio.h>
@@ -29,25 +30,30 @@ static void prepend(char text[CHECKPOINT_TEXT_MAX], const char *members)
              (int)(CHECKPOINT_TEXT_MAX - sizeof "{," - strlen(members)), rest);
 }
 
-/* Release 0.1.0 counted no exchange_bytes.  It also named an OpenBLAS kernel, which did not affect
- * its weights but is part of its fingerprint, so that fingerprint cannot be compared. */
+/* Release 0.1.0 counted no exchange_bytes. */
 static void upgrade_from_1(char text[CHECKPOINT_TEXT_MAX])
 {
-    struct json_reader json = json_read_begin(text);
-    const bool has_exchange_bytes = json_read_has(&json, "exchange_bytes");
-    char kernel[CONFIG_NAME_MAX];
+    const struct json_reader json = json_read_begin(text);
 
-    json_read_text(&json, "kernel", kernel, sizeof kernel);
-    if (json.failed)
-        return;
-    if (!has_exchange_bytes)
+    if (!json_read_has(&json, "exchange_bytes"))
         prepend(text, "\"exchange_bytes\": 0");
-    if (strcmp(kernel, "builtin") != 0)
-        prepend(text, "\"fingerprint\": \"0000000000000000\"");
+}
+
+/* The releases up to 0.9.0 did not name themselves. */
+static bool is_of_this_release(const char *text)
+{
+    struct json_reader json = json_read_begin(text);
+    char release[CONFIG_NAME_MAX];
+
+    json_read_text(&json, "release", release, sizeof release);
+    return !json.failed && strcmp(release, release_name_here()) == 0;
 }
 
 void checkpoint_migration_upgrade(char text[CHECKPOINT_TEXT_MAX])
 {
     if (checkpoint_migration_format(text) == 1)
         upgrade_from_1(text);
+    /* A fingerprint can be compared only within a release. */
+    if (!is_of_this_release(text))
+        prepend(text, "\"fingerprint\": \"0000000000000000\"");
 }

@@ -2,6 +2,7 @@
 #include <coordinator/store/checkpoint_state.h>
 
 #include <cluster/config/config.h>
+#include <cluster/proto/release.h>
 #include <cluster/util/json_writer.h>
 #include <cluster/util/text.h>
 #include <coordinator/store/json_reader.h>
@@ -33,6 +34,7 @@ void checkpoint_state_print(const struct checkpoint_state *state, char out[CHECK
 
     json_write_begin(&json, NULL, JSON_LAYOUT_LINES);
     json_write_uint(&json, CONFIG_FORMAT_KEY, CONFIG_FORMAT);
+    json_write_text(&json, "release", release_name_here());
     json_write_uint(&json, "step", state->step);
     json_write_uint(&json, "epoch", state->epoch);
     json_write_uint(&json, "cursor", state->cursor);

@@ -2,6 +2,7 @@
 #include "disk_calls.h"
 
 #include <coordinator/store/checkpoint.h>
+#include <coordinator/store/checkpoint_migration.h>
 
 #include <check.h>
 #include <math.h>
@@ -405,6 +406,37 @@ START_TEST(checkpoint__texts_survive_any_change)
 }
 END_TEST
 
+/* Upgrades a copy of the text, which must stay valid. */
+static uint64_t fingerprint_after_upgrade(const char text[CHECKPOINT_TEXT_MAX])
+{
+    struct checkpoint_state state;
+    char copy[CHECKPOINT_TEXT_MAX];
+
+    memcpy(copy, text, sizeof copy);
+    checkpoint_migration_upgrade(copy);
+    ck_assert(checkpoint_state_parse(&state, copy));
+    return state.fingerprint;
+}
+
+START_TEST(checkpoint__only_its_own_release_gets_the_fingerprint)
+{
+    struct checkpoint_state state = state_of(7);
+    char text[CHECKPOINT_TEXT_MAX] = "";
+
+    memcpy(state.weights_hash, "00112233445566ff", sizeof state.weights_hash);
+    checkpoint_state_print(&state, text);
+    ck_assert_uint_eq(fingerprint_after_upgrade(text), state.fingerprint);
+
+    char *key = strstr(text, "release");
+
+    ck_assert_ptr_nonnull(key);
+    key[strcspn(key, "0123456789")]++; /* the next major version */
+    ck_assert_uint_eq(fingerprint_after_upgrade(text), 0);
+    key[0] = 'x'; /* as if it named no release */
+    ck_assert_uint_eq(fingerprint_after_upgrade(text), 0);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("checkpoint");
@@ -418,6 +450,7 @@ int main(void)
     tcase_add_test(tests, checkpoint__an_optimiser_without_state_has_no_file);
     tcase_add_test(tests, checkpoint__a_run_that_keeps_no_best_has_no_file_of_it);
     tcase_add_test(tests, checkpoint__the_newest_are_kept);
+    tcase_add_test(tests, checkpoint__only_its_own_release_gets_the_fingerprint);
     tcase_add_test(tests, checkpoint__what_was_damaged_is_replaced);
     tcase_add_test(tests, checkpoint__damage_is_named);
     tcase_add_test(tests, checkpoint__what_is_not_finite_is_not_written);

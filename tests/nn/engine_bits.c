@@ -2,7 +2,7 @@
 /*
  * The bits of gradients and outputs, on shapes that reach every blocking and fusion path.  The
  * expected hashes come from earlier kernels (commits 564f708, 6b54c4c and 0f4c96c), or for fast
- * math and bfloat16 from their first versions.  Each case also runs with its layers split into
+ * math and bfloat16 from those of release 0.9.0.  Each case also runs with its layers split into
  * parts, and evaluates in slices.  It needs no test library, so that it can be cross-compiled.
  */
 #include "backward_threads.h"
@@ -74,14 +74,14 @@ static const struct example {
 
 static const struct example fast_examples[] = {
 #define BLOCKED "{'conv':97,'kernel':1},{'conv':100,'kernel':3,'pad':[2,1]},'tanh'"
-    {"[2,9,8]", RESIDUAL, 1, 0xf5e69be686c9f15c},
-    {"[2,11,14]", RESIDUAL, 7, 0x48a3af81958447e4},
-    {"[2,9,8]", RESIDUAL, 32, 0xbc8dc208999ca92c},
+    {"[2,9,8]", RESIDUAL, 1, 0x0158cc664c7d446e},
+    {"[2,11,14]", RESIDUAL, 7, 0xa635c84f92a8cf38},
+    {"[2,9,8]", RESIDUAL, 32, 0xf71d99e534e6d82b},
     {"[17,7,9]",
      "{'conv':50,'kernel':3,'pad':1},{'max_pool':2},'relu',{'conv':16,'kernel':3,'pad':1}", 16,
-     0xa677ec01fabace34},
-    {"[1,5,7]", BLOCKED, 8, 0xd97a789ec0f40ac6},
-    {"[1,3,5]", BLOCKED, 33, 0x8e9b19936b753e4d},
+     0x86dd294776a6d337},
+    {"[1,5,7]", BLOCKED, 8, 0x2577bde171c25fcd},
+    {"[1,3,5]", BLOCKED, 33, 0x064efece85909424},
 };
 
 static const struct example bf16_examples[] = {
@@ -168,7 +168,7 @@ int main(void)
     for (size_t i = 0; i < sizeof examples / sizeof *examples; i++)
         wrong += is_wrong(&examples[i], "standard", &config);
     for (size_t i = 0; i < sizeof fast_examples / sizeof *fast_examples; i++)
-        wrong += is_wrong(&fast_examples[i], "fast-0.8", &config);
+        wrong += is_wrong(&fast_examples[i], "fast", &config);
     for (size_t i = 0; i < sizeof bf16_examples / sizeof *bf16_examples; i++)
         wrong += is_wrong(&bf16_examples[i], "bf16", &config);
     printf("%s: %zu wrong, %zu loops split\n", nn_isa(), wrong, splits);

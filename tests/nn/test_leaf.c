@@ -241,15 +241,15 @@ static void check_lone_sample(const char *text)
     close_all();
 }
 
-/* One or two images take other paths through the transforms and products than five do.  Only
- * fast-0.8 evaluates such small images in tiles. */
+/* One or two images take other paths through the transforms and products than five do.  All these
+ * layers are large enough to be evaluated in tiles. */
 START_TEST(leaf__fast_math_gives_a_lone_image_the_bits_of_a_batch)
 {
     static const char fast[] =
-        "{\"input\":[17,11,9],\"math\":\"fast-0.8\",\"layers\":["
+        "{\"input\":[17,19,17],\"math\":\"fast\",\"layers\":["
         "{\"conv\":20,\"kernel\":3,\"pad\":1},"
         "{\"conv\":100,\"kernel\":3},{\"max_pool\":2},{\"conv\":90,\"kernel\":3,\"pad\":1},"
-        "{\"conv\":20,\"kernel\":3,\"pad\":1}],\"loss\":\"mse\"}";
+        "{\"conv\":40,\"kernel\":3,\"pad\":1}],\"loss\":\"mse\"}";
 
     check_lone_sample(fast);
 }
@@ -302,12 +302,9 @@ START_TEST(leaf__small_images_train_in_tiles_but_are_predicted_directly)
     for (int side = 3; side <= 7; side++) {
         const struct conv_bits fast = bits_of_conv("fast", side);
         const struct conv_bits standard = bits_of_conv("standard", side);
-        const struct conv_bits stored = bits_of_conv("fast-0.8", side);
 
-        ck_assert_uint_ne(stored.prediction, standard.prediction);
-        ck_assert_uint_eq(fast.prediction, side < 6 ? standard.prediction : stored.prediction);
-        ck_assert_uint_ne(stored.gradient, standard.gradient);
-        ck_assert_uint_eq(fast.gradient, stored.gradient);
+        ck_assert_int_eq(fast.prediction == standard.prediction, side < 6);
+        ck_assert_uint_ne(fast.gradient, standard.gradient);
     }
 }
 END_TEST

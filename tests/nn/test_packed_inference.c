@@ -274,7 +274,6 @@ static void draw_wide_net(struct net *net, uint64_t seed)
     net->description.input.height += roll(&state, 14);
     net->description.input.width += roll(&state, 14);
     net->description.fast_math = roll(&state, 2) == 0;
-    net->description.math_0_8 = net->description.fast_math && seed % 2 == 1;
     while (net->description.count < layers) {
         struct nn_layer layer = draw_wide_layer(&state, channels);
         const uint32_t count = (uint32_t)net->description.count;
@@ -316,7 +315,6 @@ START_TEST(inference__fast_math_keeps_its_bits)
 
     for (uint64_t seed = 1; seed <= seeds(24); seed++) {
         net_draw_fast(&net, seed);
-        net.description.math_0_8 = seed % 2 == 1; /* it uses tiles for the smallest images too */
         check_net(&net, seed, 6);
     }
 }
@@ -363,7 +361,7 @@ END_TEST
 START_TEST(inference__large_layers_keep_their_bits)
 {
     static const char *const models[] = {
-        "{\"input\":[100,7,6],\"math\":\"fast-0.8\",\"loss\":\"mse\",\"layers\":["
+        "{\"input\":[100,9,8],\"math\":\"fast\",\"loss\":\"mse\",\"layers\":["
         "{\"conv\":110,\"kernel\":3,\"pad\":1,\"name\":\"a\"},"
         "{\"conv\":110,\"kernel\":3,\"pad\":1,\"bias\":false},\"batch_norm\",{\"add\":\"a\"},"
         "\"relu\","

@@ -190,8 +190,6 @@ struct nn_description {
     /* Training rounds the operands of dense layers and direct convolutions to bfloat16.  Processors
      * without an instruction for that emulate it, and get the same bits. */
     bool bf16_math;
-    /* With fast_math: the arithmetic that it had up to release 0.8.0, for what was stored then. */
-    bool math_0_8;
 };
 
 struct nn_model; /* opaque, immutable once built: threads may share it */
@@ -302,7 +300,7 @@ const float *nn_outputs(const struct nn_scratch *scratch);
 
 /* XXH3 of a fixed self-test over every op and of the gradient of one synthetic
  * leaf of this model at its initial weights: machines whose fingerprints agree compute the same
- * bits.  Later releases give the same value for the same model. */
+ * bits.  A different release may give a different value. */
 int nn_fingerprint(const struct nn_model *model, uint64_t seed, size_t leaf, uint64_t *out);
 
 /* ---------- gradients in pieces ---------- */

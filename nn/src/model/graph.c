@@ -400,7 +400,6 @@ static int add_nodes(struct build b)
             return err;
         b.graph->nodes[i].fast_math = b.description->fast_math;
         b.graph->nodes[i].bf16_math = b.description->bf16_math;
-        b.graph->nodes[i].math_0_8 = b.description->math_0_8;
     }
     return 0;
 }

@@ -26,9 +26,9 @@ struct node {
     struct nn_shape in;    /* of input[0] */
     struct nn_shape out;
     struct places at;
-    uint32_t idx;                        /* its place in the list */
-    bool frozen;                         /* it has weights, but does not train them */
-    bool fast_math, bf16_math, math_0_8; /* as in the description */
+    uint32_t idx;              /* its place in the list */
+    bool frozen;               /* it has weights, but does not train them */
+    bool fast_math, bf16_math; /* as in the description */
 };
 
 struct graph {

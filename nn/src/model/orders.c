@@ -39,7 +39,7 @@ bool winograd_predicts(const struct node *node)
     const bool fills_tiles = pixels >= TILE_PIXELS_MIN * size_max(tiles, TILES_MIN);
     const bool is_large = pixels * size_min(node->in.channels, node->layer.units) >= VALUES_MIN;
 
-    return winograd_applies(node) && (node->math_0_8 || (fills_tiles && is_large));
+    return winograd_applies(node) && fills_tiles && is_large;
 }
 
 struct nn_shape winograd_outputs(const struct node *node, const struct node *pool)
@@ -55,7 +55,7 @@ struct nn_shape winograd_outputs(const struct node *node, const struct node *poo
 
 bool has_partial_sums(const struct node *node)
 {
-    return node->fast_math && !node->math_0_8 && shape_size(node->in) >= PARTIAL_SUMS_VALUES_MIN;
+    return node->fast_math && shape_size(node->in) >= PARTIAL_SUMS_VALUES_MIN;
 }
 
 size_t conv_sum_rows(const struct node *node, const struct node *pool)

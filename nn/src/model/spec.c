@@ -404,6 +404,7 @@ static int check_top(json_t *root, struct nn_error *error)
             i++;
         if (strcmp(key, "fuse") == 0 && !json_is_boolean(value))
             return refuse(&(struct place){.error = error}, key, "true or false", value);
+        /* Release 0.9.0 stored "fast-0.8" in some models.  It means "fast". */
         if (strcmp(key, "math") == 0 && !is_text(value, "standard") && !is_text(value, "fast") &&
             !is_text(value, "bf16") && !is_text(value, "fast-0.8"))
             return refuse(&(struct place){.error = error}, key,
@@ -423,8 +424,7 @@ static int build(struct nn_model **out, const json_t *root, struct nn_shape inpu
                                          .layers = layers,
                                          .unfused = json_is_false(json_object_get(root, "fuse")),
                                          .fast_math = !is_text(math, "standard"),
-                                         .bf16_math = is_text(math, "bf16"),
-                                         .math_0_8 = is_text(math, "fast-0.8")};
+                                         .bf16_math = is_text(math, "bf16")};
     int err = parse_layers(expansion->layers, layers, &description.count, error);
 
     if (err == 0)

@@ -12,9 +12,8 @@ void op_activate(const struct node *node, float *y, const float *x, size_t count
 {
     const struct kernels *kernels = kernels_best();
 
-    (node->fast_math && !node->math_0_8
-         ? kernels->fast_forward
-         : kernels->forward)[node->layer.kind - NN_RELU](y, x, (float)node->layer.value, count);
+    (node->fast_math ? kernels->fast_forward : kernels->forward)[node->layer.kind - NN_RELU](
+        y, x, (float)node->layer.value, count);
 }
 
 static void turn_back(const struct node *node, float *dx, const float *dy, const float *by,
