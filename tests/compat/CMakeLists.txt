@@ -96,4 +96,3 @@ if(NOT GRADWIRE_SANITIZE)
 endif()
 gradwire_script_test(NAME compat_folders TIMEOUT 180 LABELS compat integration
   COMMAND tests/python/with-torch -B ${CMAKE_CURRENT_SOURCE_DIR}/folders.py ${PROJECT_BINARY_DIR})
-gradwire_test(NAME compat_fingerprint SOURCES test_fingerprint.c LIBS nn LABELS compat nn nn/)

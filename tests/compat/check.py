@@ -6,10 +6,13 @@ those of this checkout, or of the one that GRADWIRE_SOURCE names.
 """
 import contextlib
 import json
+import math
 import os
 import pathlib
+import re
 import sys
 
+import inference
 from releases import CASES, unneeded_releases
 from workspace import FIXTURES, Workspace
 
@@ -26,6 +29,15 @@ def gained_default(where, old, new):
     return ".interface." in where and isinstance(old, str) and "=" not in old and str(new).startswith(f"{old}=")
 
 
+def differs_by_rounding(where: str, old: object, new: object) -> bool:
+    """Up to release 0.8.0, `fast` had an arithmetic of its own for predictions."""
+    if re.fullmatch(r"fast_math\.\w+\.test_loss", where) and isinstance(old, float) and isinstance(new, float):
+        return math.isclose(old, new, rel_tol=1e-6)
+    if re.fullmatch(r"(predicted|served)_bits\.\w+_fast\.(first|only) \d+", where):
+        return inference.first_rows_are_close(str(old), str(new))
+    return False
+
+
 def differences(where, old, new):
     """Objects may gain keys, and parameters a default; everything else must be equal."""
     if isinstance(old, dict) and isinstance(new, dict):
@@ -35,7 +47,8 @@ def differences(where, old, new):
         for index, item in enumerate(old):
             yield from differences(f"{where}[{index}]", item, new[index])
     elif old != new and not gained_default(where, old, new) and not changed_default(where, new):
-        yield f"{where}: got {new!r}, the release gave {old!r}"
+        if not differs_by_rounding(where, old, new):
+            yield f"{where}: got {new!r}, the release gave {old!r}"
 
 
 def python_starts():

@@ -124,7 +124,7 @@ def every_value_is_stated(work):
     del stored["cluster.kernel"]
     upgraded = flattened(work.result("plan stopped/local/config.json")["configuration"])
     assert upgraded == stored | flattened(ADDED_SINCE_0_1_0) | {"format": 3}, upgraded
-    assert work.result("plan ed2dce32/configs/fast.json")["configuration"]["model"]["math"] == "fast-0.8"
+    assert work.result("plan ed2dce32/configs/fast.json")["configuration"]["model"]["math"] == "fast"
     # `init` wrote such files for images.
     config = json.loads(work.text("ed2dce32/configs/pixels.json"))
     for reads_all, suffixes in ((True, None), (False, [".jpg", ".jpeg", ".png"])):
@@ -243,10 +243,10 @@ def same_fit_continues(work):
         model = gradwire.Model(4, [{"dense": 8}, "tanh", {"dense": 4}], **options)
         return model.fit(x, x.argmax(1), out=out, epochs=3, checkpoint_every=2)["weights_xxh3"]
 
-    for math, options in (("fast-0.8", {"math": "fast"}), ("standard", {})):
+    for math, options in (("fast", {"math": "fast"}), ("standard", {})):
         run = work.path / math
         expected, config = fit(run, math=math), run / "config.json"
-        older = config.read_text().replace('"format": 3', '"format": 2').replace('"fast-0.8"', '"fast"')
+        older = config.read_text().replace('"format": 3', '"format": 2')
         config.write_text(older.replace('"scale_jpeg": true', '"scale_jpeg": false'))
         unfinished.reseal_run(run)
         for name in ("model.safetensors", "summary.json"):

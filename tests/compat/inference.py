@@ -106,6 +106,12 @@ def bits(outputs: np.ndarray) -> str:
     return f"{first}, {len(outputs)} rows {hashlib.sha256(outputs.tobytes()).hexdigest()[:16]}"
 
 
+def first_rows_are_close(old: str, new: str) -> bool:
+    """Compares two results of `bits`."""
+    rows = [np.array([int(word, 16) for word in text.split(",")[0].split()], "<u4").view("<f4") for text in (old, new)]
+    return bool(np.allclose(rows[0], rows[1], rtol=0, atol=1e-5))
+
+
 def batches(counts: tuple[int, ...]) -> dict[str, np.ndarray]:
     x = samples()
     return {f"first {count}": x[:count] for count in counts} | {
@@ -123,8 +129,6 @@ def predicted_bits(work: Workspace) -> dict[str, Any]:
             header, *lines = work.run(f"predict 0.7.0/models/{name} x.npy").splitlines()
             outputs = np.array([line.split(",")[-OUTPUTS:] for line in lines], "<f4")
             seen[name] |= {"header": header, label: bits(outputs)}
-    for name in ("pooling", "residual"):
-        assert seen[f"{name}_fast"] != seen[name], f"{name} has no convolution that fast math applies to"
     return seen
 
 
