@@ -25,6 +25,7 @@ TEXT = FILES | {"stdarg.h"}
 ANY = {"*"}
 
 PUBLIC = {"rdt/include/", "nn/include/"}
+ENGINE_BASE = {"nn/src/base/", "nn/src/model/"}
 
 LAYERS = {
     # prefix                may include layers               may include <system>
@@ -42,7 +43,17 @@ LAYERS = {
     "rdt/examples/":        ({"rdt/include/"},               ANY),
     "rdt/core/util/reservation.c": ({"rdt/core/"}, PURE | {"sys/mman.h", "sys/resource.h", "unistd.h"}),
     "nn/include/":          (set(),                          FILES),
-    "nn/src/":              ({"nn/include/"},                TEXT),
+    "nn/src/":              ({"nn/include/", "nn/src/formulas/"} | ENGINE_BASE, TEXT),
+    "nn/src/formulas/":     (set(),                          PURE),
+    # The back ends and their reference share the model and the formulas, and nothing else.
+    "nn/src/reference/":    ({"nn/include/", "nn/src/formulas/"} | ENGINE_BASE, TEXT),
+    "nn/src/gpu/":          ({"nn/include/", "nn/src/formulas/", "nn/src/gpu/", "nn/src/dataset/augment.h"} | ENGINE_BASE,
+                             TEXT),
+    "nn/src/gpu/kernels/":  ({"nn/src/formulas/"},           {"stdbool.h", "stdint.h", "host_dialect.h"}),
+    "nn/src/gpu/drivers/support.c": ({"nn/include/", "nn/src/gpu/"} | ENGINE_BASE, TEXT | {"stdatomic.h", "unistd.h"}),
+    "nn/src/base/":         ({"nn/include/", "nn/src/formulas/", "nn/src/base/"}, TEXT),
+    "nn/src/model/":        ({"nn/include/", "nn/src/formulas/"} | ENGINE_BASE, TEXT),
+    "nn/src/base/file_bytes.c": ({"nn/include/"} | ENGINE_BASE, TEXT | {"sys/mman.h"}),
     "nn/src/readers/loader/folder.c":  ({"nn/src/", "nn/include/"},     TEXT | {"dirent.h", "sys/stat.h"}),
     "nn/src/readers/loader/image_cache.c": ({"nn/src/", "nn/include/"},
                                     TEXT | {"dirent.h", "fcntl.h", "sys/stat.h", "sys/statvfs.h", "unistd.h"}),
@@ -110,6 +121,7 @@ LAYERS = {
     # --standalone 0 runs a node inside the coordinator's process.
     "coordinator/driver/in_process.c": ({"coordinator/", "cluster/", "node/"} | PUBLIC, ANY),
     "train/":               ({"cluster/", "nn/include/"},    PURE | {"stdatomic.h"}),
+    "train/chosen_device.c": ({"train/", "cluster/", "nn/include/"}, PURE | {"fcntl.h", "unistd.h"}),
     "train/table_converter.c": ({"train/", "cluster/", "nn/include/"}, ANY),
     "blocks/":              ({"blocks/model_memory.h", "cluster/", "nn/include/"},    PURE | {"fenv.h"}),
     "blocks/inference.c":   ({"blocks/", "cluster/", "nn/include/"}, PURE | {"stdatomic.h"}),
@@ -158,7 +170,7 @@ for layer, (allowed, system) in LAYERS.items():
 # Subfolders, lowest layer first.  A file may include only its own folder and those before it.
 FOLDER_ORDER = {
     "rdt/core/": ("util", "wire", "crypto", "recovery", "cc", "repair", "flow", "msg", "conn", "endpoint", "sim"),
-    "nn/src/":   ("base", "model", "cpu", "blas", "readers"),
+    "nn/src/":   ("formulas", "base", "model", "dataset", "reference", "cpu", "gpu", "blas", "readers"),
     "nn/src/readers/": ("text", "io", "data", "table", "loader"),
     "cluster/":  ("threads", "util", "collective", "group", "secagg", "schedule", "proto", "config", "runtime", "member",
                   "access"),
@@ -169,13 +181,14 @@ FOLDER_ORDER = {
 # One door per outside thing: the header, and the only files that may include it.
 DOORS = {
     "liburing.h":  ("rdt/uring/", "tools/bench/transport/peer_uring.c", "tests/"),
-    "xxhash.h":    ("rdt/core/wire/frame.c", "nn/src/readers/io/hash.c", "tests/"),
+    "xxhash.h":    ("rdt/core/wire/frame.c", "nn/src/base/hash.c", "nn/src/readers/io/file_hash.c", "tests/"),
     "sodium.h":    ("rdt/core/util/keyed.c", "rdt/core/crypto/", "cluster/proto/token.c", "cluster/access/job_key.c",
                     "cluster/secagg/secret.c", "lib/src/access.c", "tests/"),
     "intel-ipsec-mb.h": ("rdt/core/crypto/gcm_ipsec_mb.c", "rdt/cmake/"),
     "openssl/evp.h": ("rdt/core/crypto/gcm_libcrypto.c",),
     "openssl/crypto.h": ("rdt/core/crypto/gcm_libcrypto.c",),
-    "dlfcn.h":     ("nn/src/blas/", "nn/src/readers/io/gunzip.c", "rdt/core/crypto/gcm_ipsec_mb.c", "rdt/cmake/", "tests/",
+    "dlfcn.h":     ("nn/src/blas/", "nn/src/gpu/drivers/", "nn/src/readers/io/gunzip.c",
+                    "rdt/core/crypto/gcm_ipsec_mb.c", "rdt/cmake/", "tests/",
                     "tools/bench/matmul/scalapack_peer.c"),
     "sys/auxv.h":  ("blocks/screen.c", "rdt/core/crypto/gcm_ipsec_mb.c", "rdt/core/crypto/gcm_libcrypto.c",
                     "nn/src/base/cpu.c"),

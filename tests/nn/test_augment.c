@@ -115,6 +115,23 @@ START_TEST(augment__images_move_in_every_way)
 }
 END_TEST
 
+/* One row down and a whole width to the left moves no value in memory. */
+START_TEST(augment__a_shift_beyond_the_image_leaves_it_blank)
+{
+    const struct nn_augment augment = {.channels = 1, .height = 1, .width = 1, .shift = 1};
+    int kept = 0;
+
+    for (uint64_t id = 0; id < 9 * 100; id++) {
+        float pixel = 1.0f;
+
+        nn_augment(&augment, &normalize, 0, &id, 1, &pixel);
+        kept += pixel != blank;
+    }
+    ck_assert_int_gt(kept, 60); /* one in nine is not moved */
+    ck_assert_int_lt(kept, 140);
+}
+END_TEST
+
 START_TEST(augment__every_seed_and_epoch_has_its_own_throws)
 {
     struct nn_augment augment = usual();
@@ -178,6 +195,7 @@ int main(void)
 
     suite_add_tcase(suite, tests);
     tcase_add_test(tests, augment__images_move_in_every_way);
+    tcase_add_test(tests, augment__a_shift_beyond_the_image_leaves_it_blank);
     tcase_add_test(tests, augment__every_seed_and_epoch_has_its_own_throws);
     tcase_add_test(tests, augment__a_sample_is_the_same_in_any_batch);
     tcase_add_test(tests, augment__zero_is_never_and_one_is_always);
