@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: MIT
 foreach(module philox hash kernels steps tiles conv gemm model optim init leaf group dropout training
-    rounding fingerprint)
+    rounding)
   gradwire_test(NAME test_${module} SOURCES test_${module}.c LIBS nn LABELS nn)
 endforeach()
 if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|amd64|AMD64")

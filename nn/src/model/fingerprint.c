@@ -2,9 +2,6 @@
 /*
  * Do two machines compute the same bits?  Ask both for the hash of everything they can compute,
  * from inputs that Philox gives both.  It goes through the same doors as training does.
- *
- * Checkpoints store the fingerprint and `resume` refuses a mismatch, so the self-test is frozen.
- * A new layer kind or loss gets an entry in fingerprint_probes instead.
  */
 #include "fingerprint.h"
 
@@ -20,22 +17,13 @@ enum {
     TEST_LEAF = 33,
     TEST_FLOATS = 4096, /* at least two optimizer vectors of the model in print_optimisers */
     TEST_CLASSES = 10,
-    TEST_LOSSES = NN_HUBER + 1,
-    HASHES_MAX = 64 + 3 * ((int)NN_KINDS + NN_LOSSES) /* the self-test and the model; 3 a probe */
+    HASHES_MAX = 64
 };
 
 struct prints {
     uint64_t hashes[HASHES_MAX];
     size_t count;
 };
-
-static const char normalize_probe[] =
-    "{\"input\":[5],\"layers\":[{\"dense\":3},{\"normalize\":{\"mean\":[0.1,-0.2,0.3],"
-    "\"deviation\":[0.7,1.3,0.2]}}],\"loss\":\"mse\"}";
-
-/* Append new kinds to their enum and give each an entry here.  A released entry never changes. */
-const struct probes fingerprint_probes = {.layers = {[NN_NORMALIZE] = normalize_probe},
-                                          .losses = {NULL}};
 
 static const uint64_t seed_test = UINT64_C(0x6772616477697265);
 
@@ -165,11 +153,15 @@ static int print_tuned_leaf(struct prints *prints, const struct nn_model *model,
     return err;
 }
 
-/* The kinds of layers and losses that have no probe.  Checkpoints store the result, so this list is
- * fixed. */
+/* Every kind of layer, with every loss. */
 static int print_layers(struct prints *prints)
 {
     static const struct nn_layer layers[] = {
+        {.kind = NN_CONV, .units = 3, .kernel = {1, 1}},
+        {.kind = NN_NORMALIZE,
+         .units = 3,
+         .mean = {0.1f, -0.2f, 0.3f},
+         .deviation = {0.7f, 1.3f, 0.2f}},
         {.kind = NN_CONV, .units = 6, .kernel = {3, 3}, .pad = {1, 1}, .groups = 3},
         {.kind = NN_BATCH_NORM},
         {.kind = NN_RELU},
@@ -185,14 +177,19 @@ static int print_layers(struct prints *prints)
         {.kind = NN_DROPOUT, .value = 0.3},
         {.kind = NN_SIGMOID},
         {.kind = NN_GLOBAL_POOL},
+        {.kind = NN_FLATTEN},
         {.kind = NN_DENSE, .units = TEST_CLASSES},
         {.kind = NN_SOFTMAX},
     };
     struct nn_description description = {
         .input = {3, 9, 11}, .layers = layers, .count = sizeof layers / sizeof layers[0]};
+    uint32_t kinds = 0;
     int err = 0;
 
-    for (int kind = 0; err == 0 && kind < TEST_LOSSES; kind++) {
+    for (size_t i = 0; i < description.count; i++)
+        kinds |= 1u << layers[i].kind;
+    assert(kinds == (1u << NN_KINDS) - 1);
+    for (int kind = 0; err == 0 && kind < NN_LOSSES; kind++) {
         const bool has_number = kind == NN_CROSS_ENTROPY || kind == NN_HUBER;
         struct nn_model *model;
 
@@ -206,37 +203,7 @@ static int print_layers(struct prints *prints)
     return err;
 }
 
-static int hash_probe(struct prints *prints, const char *json)
-{
-    struct nn_model *probe;
-
-    if (json == NULL)
-        return 0;
-    int err = nn_model_open(&probe, json, strlen(json), NULL);
-    if (err < 0)
-        return err;
-    err = print_leaf(prints, probe, seed_test, TEST_LEAF);
-    nn_model_free(probe);
-    return err;
-}
-
-static int hash_probes(struct prints *prints, const struct probes *probes,
-                       const struct graph *graph)
-{
-    bool used[NN_KINDS] = {false};
-    int err = hash_probe(prints, probes->losses[graph->loss.kind]);
-
-    for (uint32_t i = 0; i < graph->count; i++)
-        used[graph->nodes[i].layer.kind] = true;
-    for (int kind = 0; err == 0 && kind < NN_KINDS; kind++) {
-        if (used[kind])
-            err = hash_probe(prints, probes->layers[kind]);
-    }
-    return err;
-}
-
-int fingerprint_compute(const struct probes *probes, const struct nn_model *model, uint64_t seed,
-                        size_t leaf, uint64_t *out)
+int nn_fingerprint(const struct nn_model *model, uint64_t seed, size_t leaf, uint64_t *out)
 {
     struct prints prints = {.count = 0};
     int err = print_ops(&prints);
@@ -246,13 +213,6 @@ int fingerprint_compute(const struct probes *probes, const struct nn_model *mode
     if (err == 0)
         err = (model->whole ? print_tuned_leaf : print_leaf)(&prints, model, seed, leaf);
     if (err == 0)
-        err = hash_probes(&prints, probes, &model->graph);
-    if (err == 0)
         *out = nn_hash64(prints.hashes, prints.count * sizeof prints.hashes[0]);
     return err;
-}
-
-int nn_fingerprint(const struct nn_model *model, uint64_t seed, size_t leaf, uint64_t *out)
-{
-    return fingerprint_compute(&fingerprint_probes, model, seed, leaf, out);
 }
