@@ -62,7 +62,8 @@ static const char help_text[] =
     "  --rate-limit RATE  send at most this much, such as 20mbit or 500kbit\n"
     "  --memory MIB       memory for matrices and served models (default: half of\n"
     "                     the machine's for serve, all of it for matmul)\n"
-    "  --device DEVICE    cpu (default), or opencl to multiply on a device too\n"
+    "  --device DEVICE    train on cpu, gpu, gpu:N, opencl, or with auto on a GPU if\n"
+    "                     that is faster (default: " DEVICE_DEFAULT ").  opencl also multiplies\n"
     "  --data DIR         look for the data files here first; if there is no local\n"
     "                     copy, the coordinator sends the samples or matrices\n"
     "  --offer [NAME=]PATH[,LABELS]\n"
@@ -245,23 +246,41 @@ static bool is_orphan(pid_t parent)
 static int configure_blocks(const struct node_args *args, struct node_config *node,
                             char why[WHY_MAX])
 {
-    struct nn_error error;
     uint32_t mib = 0;
     const struct option memory = {"--memory", .number = &mib, .min = 1, .max = 1 << 30};
 
     if (options_number(&memory, args->memory, why) < 0)
         return EXIT_BAD_USAGE;
     node->memory = (uint64_t)mib << 20;
-    if (!args->device || strcmp(args->device, "cpu") == 0)
-        return 0;
-    if (strcmp(args->device, "opencl") != 0) {
-        bad(why, "--device: expected cpu or opencl, got ", args->device);
+    return 0;
+}
+
+/* Matrix products on OpenCL need CLBlast, which training does not.  0 or an exit code. */
+static int configure_device(const struct node_args *args, struct node_config *node,
+                            char why[WHY_MAX])
+{
+    struct nn_error error;
+    char name[DEVICE_CHOICE_TEXT_MAX];
+
+    if (device_choice_parse(&node->device_choice, args->device, &error) < 0) {
+        bad(why, "--device: ", error.text);
         return EXIT_BAD_USAGE;
     }
-    if (nn_device_open(&node->device, &error) == 0)
+    const bool multiplies = node->device_choice.kind == DEVICE_OPENCL;
+    struct nn_error products_error;
+
+    if (!device_choice_is_named(node->device_choice) ||
+        (multiplies && nn_device_open(&node->device, &products_error) == 0))
         return 0;
-    text_format(why, WHY_MAX, "--device opencl: %s", error.text);
-    return WORKER_NOT_STARTED;
+    if (device_choice_check(node->device_choice, &error) < 0) {
+        text_format(why, WHY_MAX, "--device %s: %s", device_choice_text(node->device_choice, name),
+                    error.text);
+        return WORKER_NOT_STARTED;
+    }
+    if (multiplies)
+        fprintf(stderr, "gradwire-node: warning: matrix products will use the CPU: %s\n",
+                products_error.text);
+    return 0;
 }
 
 /* A name that is not known yet is left to the worker, unless an option needs its address now.  0 or
@@ -583,6 +602,8 @@ int main(int argc, char **argv)
         code = configure(&args, &node, &host, why);
     if (code == 0)
         code = configure_blocks(&args, &node, why);
+    if (code == 0)
+        code = configure_device(&args, &node, why);
     if (code == 0)
         code = read_environment(&node.worker, &host, why);
     if (code == 0 && node.offers && state_dir_open(node.offers, why, sizeof why) < 0)

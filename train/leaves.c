@@ -293,16 +293,6 @@ struct step_threads *leaves_threads(struct leaves *leaves)
     return &leaves->threads;
 }
 
-void leaves_sum_add(struct leaves_sum *left, const struct leaves_sum *right)
-{
-    left->loss += right->loss;
-    left->samples += right->samples;
-    left->correct += right->correct;
-    if (left->finite)
-        left->bad = right->bad;
-    left->finite = left->finite && right->finite;
-}
-
 static void set_work(struct leaves *leaves, const struct leaves_work *work)
 {
     assert(work->span.count > 0);
@@ -464,24 +454,14 @@ static void advance_group(struct leaves *leaves, size_t first)
     step_threads_charge(threads, started_ns);
 }
 
-/* The samples of the work's leaves, of which only the last can be short. */
-static uint64_t samples_of(const struct schedule *schedule, const struct leaves_work *work)
-{
-    const struct slice first = schedule_piece(schedule, work->batch, work->span.first);
-    const struct slice last =
-        schedule_piece(schedule, work->batch, work->span.first + work->span.count - 1);
-
-    return last.position + last.count - first.position;
-}
-
 void leaves_begin(struct leaves *leaves, const struct leaves_work *work, float *const *grads)
 {
     struct fold *fold = &leaves->fold;
     const uint32_t end = work->span.first + work->span.count;
+    const struct slice samples = leaves_slice(&leaves->config.schedule, work->batch, work->span);
 
     set_work(leaves, work);
-    step_threads_begin_step(&leaves->threads,
-                            work->synthetic ? 0 : samples_of(&leaves->config.schedule, work));
+    step_threads_begin_step(&leaves->threads, work->synthetic ? 0 : samples.count);
     memcpy(fold->sums, grads, fold->parts_count * sizeof *grads);
     leaves->paused = 0;
     for (uint32_t first = work->span.first; first < end; first += leaves->group_max) {
@@ -494,46 +474,11 @@ void leaves_begin(struct leaves *leaves, const struct leaves_work *work, float *
         leaves->paused = min32(fold->group.count, leaves->lanes_count);
 }
 
-static struct leaves_sum sum_results(const struct nn_result *results, struct span span)
-{
-    if (span.count == 1) {
-        const struct nn_result *result = &results[span.first];
-
-        return (struct leaves_sum){.loss = result->loss,
-                                   .samples = result->count,
-                                   .correct = result->correct,
-                                   .finite = result->finite,
-                                   .bad = span.first | (uint64_t)(result->bad_layer + 1) << 32};
-    }
-    const uint32_t split = tree_split(span.count);
-    struct leaves_sum left = sum_results(results, (struct span){span.first, split});
-    const struct leaves_sum right =
-        sum_results(results, (struct span){span.first + split, span.count - split});
-
-    leaves_sum_add(&left, &right);
-    return left;
-}
-
 void leaves_advance(struct leaves *leaves, size_t first, struct leaves_sum *sums)
 {
     advance_group(leaves, first);
     for (size_t i = 0; first == 0 && i < leaves->fold.parts_count; i++)
-        sums[i] = sum_results(leaves->leaf_results, leaves->fold.parts[i]);
-}
-
-int leaves_gradient(struct leaves *leaves, struct leaves_work work, float *grad,
-                    struct leaves_sum *sum)
-{
-    struct leaves_sum part = {.finite = true};
-
-    work.span = (struct span){0, schedule_pieces(&leaves->config.schedule, work.batch)};
-    if (leaves_reserve(leaves, &work) < 0)
-        return NN_ENOMEM;
-    leaves_begin(leaves, &work, &grad);
-    leaves_advance(leaves, 0, &part);
-    part.bad = sum->bad | part.bad >> 32 << 32;
-    leaves_sum_add(sum, &part);
-    return 0;
+        sums[i] = leaves_sum_results(leaves->leaf_results, leaves->fold.parts[i]);
 }
 
 static void keep_outputs(struct leaves *leaves, const struct lane *lane, struct slice slice)
@@ -567,17 +512,14 @@ static void evaluate_part(void *arg, uint32_t part, uint32_t thread)
     }
 }
 
-void leaves_keep_outputs(struct leaves *leaves, float *outputs)
+void leaves_evaluate(struct leaves *leaves, const struct test_work *work)
 {
-    leaves->outputs = outputs;
-}
+    const struct span span = work->span;
 
-void leaves_evaluate(struct leaves *leaves, const float *weights, struct span span,
-                     struct nn_result *results)
-{
-    leaves->work.weights = weights;
+    leaves->work.weights = work->weights;
     leaves->work.span = span;
-    leaves->results = results;
+    leaves->results = work->results;
+    leaves->outputs = work->outputs;
     leaves->parts =
         leaves->owners == leaves->config.threads ? span.count : min32(span.count, leaves->owners);
     step_threads_use_all(&leaves->threads);

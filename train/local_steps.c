@@ -1,60 +1,69 @@
 /* SPDX-License-Identifier: MIT */
 #include <train/local_steps.h>
 
+#include <train/backends/backends.h>
 #include <train/round_rule.h>
-#include <train/update.h>
 
 #include <assert.h>
 
-/* FedProx (Li et al. 2020).  Running statistics are not learned, so they are left out. */
-static void add_proximal(const struct local_steps *steps, float factor)
+/* The step that follows the next one by `ahead`. */
+static struct series_step plan_step(const struct local_steps *steps,
+                                    const struct nn_optim *configured, uint32_t ahead)
 {
-    const struct nn_model *model = leaves_config(steps->leaves)->model;
+    const uint32_t idx = steps->taken + ahead;
+    struct series_step step = {.step = steps->work.first + idx * steps->batches / steps->per_steps,
+                               .epoch = steps->epoch,
+                               .batch = schedule_local(&steps->work, idx),
+                               .optim = *configured,
+                               .number = steps->age + ahead + 1};
 
-    for (uint32_t idx = 0; idx < nn_model_tensors(model); idx++) {
-        const struct nn_tensor tensor = nn_model_tensor(model, idx);
-
-        for (size_t i = tensor.offset; !tensor.moving && i < tensor.offset + tensor.count; i++)
-            steps->gradient[i] += factor * (steps->weights[i] - steps->anchor[i]);
-    }
-}
-
-static void update(struct local_steps *steps, const struct leaves_work *work)
-{
-    const struct nn_optim *configured = &leaves_config(steps->leaves)->optim;
-    struct nn_optim optim = *configured;
-
-    if (steps->proximal > 0)
-        add_proximal(steps, (float)(steps->proximal * work->batch.count));
-    optim.lr = nn_optim_rate(&optim, work->step + 1);
-    optim.rate = NN_RATE_CONSTANT;
-    optim.warmup = 0;
+    step.proximal = (float)(steps->proximal * step.batch.count);
+    step.optim.lr = nn_optim_rate(configured, step.step + 1);
+    step.optim.rate = NN_RATE_CONSTANT;
+    step.optim.warmup = 0;
     if (steps->mode)
-        round_rule_adapt(steps->mode, configured, work->step, &optim);
-    update_apply(steps->leaves, &optim,
-                 (struct nn_update){.step = ++steps->age,
-                                    .samples = work->batch.count,
-                                    .weights = steps->weights,
-                                    .grad_sum = steps->gradient,
-                                    .state = steps->state});
+        round_rule_adapt(steps->mode, configured, step.step, &step.optim);
+    return step;
 }
 
-int local_steps_run(struct local_steps *steps, uint64_t samples)
+/* At least one step, and no more once they have so many samples. */
+static struct series plan_series(struct local_steps *steps, const struct backends *backends,
+                                 uint64_t samples)
+{
+    const uint32_t most = backends_series_max(backends), left = steps->work.steps - steps->taken;
+    struct series series = {.weights = steps->weights,
+                            .state = steps->state,
+                            .anchor = steps->proximal > 0 ? steps->anchor : NULL,
+                            .tag = &steps->tag,
+                            .gradient = steps->gradient,
+                            .steps = backends->steps};
+    uint64_t planned = 0;
+
+    do {
+        series.steps[series.count] =
+            plan_step(steps, &backends_config(backends)->optim, series.count);
+        planned += series.steps[series.count++].batch.count;
+    } while (series.count < most && series.count < left && planned < samples);
+    return series;
+}
+
+int local_steps_run(struct local_steps *steps, struct backends *backends, uint64_t samples)
 {
     assert(steps->per_steps > 0);
-    for (uint64_t used = 0; used < samples && steps->taken < steps->work.steps; steps->taken++) {
-        const struct leaves_work work = {.weights = steps->weights,
-                                         .step = steps->work.first +
-                                                 steps->taken * steps->batches / steps->per_steps,
-                                         .epoch = steps->epoch,
-                                         .batch = schedule_local(&steps->work, steps->taken)};
-
+    for (uint64_t used = 0; used < samples && steps->taken < steps->work.steps;) {
         if (!steps->sum.finite || (steps->cancelled && *steps->cancelled))
             break;
-        if (leaves_gradient(steps->leaves, work, steps->gradient, &steps->sum) < 0)
+        const struct series series = plan_series(steps, backends, samples - used);
+        uint32_t taken;
+
+        if (backends_train(backends, &series, &taken) < 0)
             return NN_ENOMEM;
-        update(steps, &work);
-        used += work.batch.count;
+        for (uint32_t i = 0; i < taken; i++) {
+            leaves_sum_add_batch(&steps->sum, series.steps[i].sum);
+            used += series.steps[i].batch.count;
+        }
+        steps->taken += taken;
+        steps->age += taken;
     }
     return 0;
 }

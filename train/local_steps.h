@@ -7,13 +7,16 @@
  * rate follows the run's batches, and Adam's bias correction the age of the optimizer's state.
  */
 
-#include <train/leaves.h>
+#include <train/work.h>
 
 #include <stdatomic.h>
 
-/* Pointers are borrowed.  Members that are not named start as zero. */
+struct backends;
+struct mode;
+
+/* Pointers are borrowed.  Members that are not named start as zero.  Between calls, nothing else
+ * may change the weights, the state or the anchor. */
 struct local_steps {
-    struct leaves *leaves;
     float *weights, *gradient; /* (parameters) */
     float *state;              /* (optimizer vectors, parameters) */
     uint64_t age;              /* steps since that state was zero */
@@ -28,12 +31,13 @@ struct local_steps {
     double proximal; /* adds half this times the squared distance from `anchor` to the loss */
     const atomic_bool *cancelled; /* once it is set, the remaining steps are skipped; may be NULL */
 
+    struct copy_tag tag;
     uint32_t taken;
     struct leaves_sum sum; /* of the steps taken; `finite` starts as true */
 };
 
 /* Takes steps until none is left, one is not finite, or they have used so many more samples.
- * NN_ENOMEM, unless the leaves have reserved memory for the largest step. */
-int local_steps_run(struct local_steps *steps, uint64_t samples);
+ * NN_ENOMEM, unless the CPU has reserved memory for the largest step. */
+int local_steps_run(struct local_steps *steps, struct backends *backends, uint64_t samples);
 
 #endif

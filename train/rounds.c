@@ -1,11 +1,14 @@
 /* SPDX-License-Identifier: MIT */
 #include <train/rounds.h>
 
+#include <train/backends/backends.h>
+
 #include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
 struct rounds {
+    struct backends *backends;
     const struct leaves_config *config;
     size_t parameters;
     float *weights, *grad, *state; /* of the worker at hand */
@@ -40,9 +43,9 @@ static int take_memory(struct rounds *rounds)
     return 0;
 }
 
-int rounds_open(struct rounds **out, struct leaves *leaves)
+int rounds_open(struct rounds **out, struct backends *backends)
 {
-    const struct leaves_config *config = leaves_config(leaves);
+    const struct leaves_config *config = backends_config(backends);
     const struct leaves_work largest = {.batch = {0, schedule_gradient_max(&config->schedule)},
                                         .span = {0, schedule_pieces_max(&config->schedule)}};
     struct rounds *rounds;
@@ -51,11 +54,12 @@ int rounds_open(struct rounds **out, struct leaves *leaves)
     *out = NULL;
     if (config->schedule.workers == 0)
         return 0;
-    if (leaves_reserve(leaves, &largest) < 0)
+    if (leaves_reserve(backends->cpu.leaves, &largest) < 0)
         return NN_ENOMEM;
     rounds = calloc(1, sizeof *rounds);
     if (!rounds)
         return NN_ENOMEM;
+    rounds->backends = backends;
     rounds->config = config;
     rounds->parameters = nn_model_parameters(config->model);
     rounds->levels = levels_of(schedule_leaves_max(&config->schedule));
@@ -89,11 +93,10 @@ static void way_of(const float *restrict from, const float *restrict to, uint64_
         way[i] = weight * (from[i] - to[i]);
 }
 
-static void one_worker(struct rounds *rounds, struct leaves *leaves, const struct rounds_work *work,
-                       float *way, struct leaves_sum *sum)
+static void one_worker(struct rounds *rounds, const struct rounds_work *work, float *way,
+                       struct leaves_sum *sum)
 {
-    struct local_steps steps = {.leaves = leaves,
-                                .weights = rounds->weights,
+    struct local_steps steps = {.weights = rounds->weights,
                                 .gradient = rounds->grad,
                                 .state = rounds->state,
                                 .batches = 1,
@@ -110,7 +113,7 @@ static void one_worker(struct rounds *rounds, struct leaves *leaves, const struc
         steps.epoch = schedule_step(&rounds->config->schedule, round).epoch + work->epoch_offset;
         steps.work = schedule_work(&rounds->config->schedule, round, work->span.first);
         steps.taken = 0;
-        const int err = local_steps_run(&steps, UINT64_MAX);
+        const int err = local_steps_run(&steps, rounds->backends, UINT64_MAX);
 
         assert(err == 0); /* rounds_open has reserved the memory */
     }
@@ -120,29 +123,29 @@ static void one_worker(struct rounds *rounds, struct leaves *leaves, const struc
 }
 
 /* Like tree_reduce: the left part waits in `ways` while the right one is computed. */
-static void subtree(struct rounds *rounds, struct leaves *leaves, const struct rounds_work *work,
-                    float *ways, uint32_t level, struct leaves_sum *sum)
+static void subtree(struct rounds *rounds, const struct rounds_work *work, float *ways,
+                    uint32_t level, struct leaves_sum *sum)
 {
     struct rounds_work left = *work, right = *work;
     struct leaves_sum right_sum;
 
     if (work->span.count == 1) {
-        one_worker(rounds, leaves, work, ways, sum);
+        one_worker(rounds, work, ways, sum);
         return;
     }
     assert(level < rounds->levels);
     left.span.count = tree_split(work->span.count);
     right.span =
         (struct span){left.span.first + left.span.count, work->span.count - left.span.count};
-    subtree(rounds, leaves, &left, ways, level, sum);
-    subtree(rounds, leaves, &right, rounds->waiting[level], level + 1, &right_sum);
+    subtree(rounds, &left, ways, level, sum);
+    subtree(rounds, &right, rounds->waiting[level], level + 1, &right_sum);
     nn_add(ways, rounds->waiting[level], rounds->parameters);
     leaves_sum_add(sum, &right_sum);
 }
 
-void rounds_sum(struct rounds *rounds, struct leaves *leaves, const struct rounds_work *work,
-                float *ways, struct leaves_sum *sum)
+void rounds_sum(struct rounds *rounds, const struct rounds_work *work, float *ways,
+                struct leaves_sum *sum)
 {
     assert(tree_has(schedule_step(&rounds->config->schedule, work->round).leaves, work->span));
-    subtree(rounds, leaves, work, ways, 0, sum);
+    subtree(rounds, work, ways, 0, sum);
 }

@@ -22,8 +22,8 @@
 
 struct rounds; /* the weights on their way, their optimiser state, sums that wait; opaque */
 
-/* NULL when the schedule has none.  NN_ENOMEM. */
-int rounds_open(struct rounds **out, struct leaves *leaves);
+/* NULL when the schedule has none.  The back ends are borrowed.  NN_ENOMEM. */
+int rounds_open(struct rounds **out, struct backends *backends);
 void rounds_free(struct rounds *rounds);
 
 struct rounds_work {
@@ -38,8 +38,8 @@ struct rounds_work {
     const atomic_bool *cancelled;
 };
 
-/* The sum of the ways of a subtree.  `leaves` computes the gradients. */
-void rounds_sum(struct rounds *rounds, struct leaves *leaves, const struct rounds_work *work,
-                float *ways, struct leaves_sum *sum);
+/* The sum of the ways of a subtree. */
+void rounds_sum(struct rounds *rounds, const struct rounds_work *work, float *ways,
+                struct leaves_sum *sum);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* `eval`: scores a trained model on the test samples, equally for any number of threads. */
+/* `eval`: scores a trained model on the test samples, equally for any threads and device. */
 #include <coordinator/cmd/command.h>
 
 #include <cluster/collective/tree.h>
@@ -9,7 +9,7 @@
 #include <coordinator/cmd/eval_targets.h>
 #include <coordinator/setup/datasets.h>
 #include <coordinator/train/coord.h>
-#include <train/leaves.h>
+#include <train/replica.h>
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -24,10 +24,12 @@ enum {
 static struct {
     const char *predictions; /* where the outputs go; NULL: nowhere */
     const char *samples;     /* these instead of data.test, without labels; NULL: none */
+    const char *device;
 } given;
 
 static const struct option options[] = {{"--predictions", .text = &given.predictions},
                                         {"--samples", .text = &given.samples},
+                                        {"--device", .text = &given.device},
                                         {.name = NULL}};
 
 struct score {
@@ -199,30 +201,27 @@ static int print(const struct args *args, const struct setup *setup, const float
 
 /* Fills `outputs` (test samples, outputs) and the mean loss, summed as a run sums it.  NN_ENOMEM.
  */
-static int compute_outputs(const struct setup *setup, const float *weights, uint32_t threads,
-                           bool shares_cpus, float *outputs, double *loss)
+static int compute_outputs(struct replica *replica, const float *weights, float *outputs,
+                           double *loss)
 {
-    const struct leaves_config config = {.model = setup->model,
-                                         .test = setup->test,
-                                         .schedule = setup->schedule,
-                                         .normalize = setup->normalize,
-                                         .threads = threads,
-                                         .tunes_threads = shares_cpus};
-    const uint32_t count = (uint32_t)schedule_eval_leaves(nn_dataset_count(setup->test));
+    const uint64_t samples = nn_dataset_count(replica_settings(replica)->test);
+    const uint32_t count = (uint32_t)schedule_eval_leaves(samples);
     struct nn_result *results = calloc(count + 1, sizeof *results);
     struct partial *losses = calloc(count + 1, sizeof *losses);
-    struct leaves *leaves = NULL;
-    struct nn_error error;
-    const int err = results && losses ? leaves_open(&leaves, &config, &error) : NN_ENOMEM;
+    const int err = results && losses ? 0 : NN_ENOMEM;
 
-    if (err >= 0) {
-        leaves_keep_outputs(leaves, outputs);
-        leaves_evaluate(leaves, weights, (struct span){0, count}, results);
+    if (err == 0) {
+        replica_test(replica, &(struct test_work){.weights = weights,
+                                                  .span = {0, count},
+                                                  .results = results,
+                                                  .outputs = outputs});
         for (uint32_t i = 0; i < count; i++)
             losses[i] = (struct partial){.span = {i, 1}, .loss = results[i].loss};
-        *loss = tree_sum_loss(count, losses, count) / (double)nn_dataset_count(setup->test);
+        *loss = tree_sum_loss(count, losses, count) / (double)samples;
     }
-    leaves_free(leaves);
+    for (const struct device_notice *notice; (notice = replica_next_notice(replica));)
+        if (notice->is_warning)
+            fprintf(stderr, "warning: %s\n", notice->text);
     free(results);
     free(losses);
     return err;
@@ -234,7 +233,7 @@ static uint32_t fit_threads(const struct setup *setup, uint32_t wanted, char why
     const struct leaves_config config = {
         .model = setup->model, .schedule = setup->schedule, .threads = wanted};
     const struct machine_limits machine = machine_here();
-    struct demand demand = leaves_demand(&config, nn_dataset_count(setup->test));
+    struct demand demand = replica_demand(&config, nn_dataset_count(setup->test));
     char text[BUDGET_TEXT_MAX];
 
     demand.tasks = 0; /* there are no gradients */
@@ -246,12 +245,36 @@ static uint32_t fit_threads(const struct setup *setup, uint32_t wanted, char why
     return budget.threads;
 }
 
-static int evaluate(const struct args *args, const struct setup *setup, uint32_t threads,
+/* 0 or an exit code.  Free the replica either way. */
+static int open_replica(struct replica **out, const struct args *args, const struct setup *setup,
+                        struct device_choice device, char why[SETUP_WHY_MAX])
+{
+    const struct replica_config config = {
+        .purpose = REPLICA_ONLY_EVALUATES,
+        .leaves = {.model = setup->model,
+                   .test = setup->test,
+                   .schedule = setup->schedule,
+                   .normalize = setup->normalize,
+                   .threads = fit_threads(setup, args_threads(args), why),
+                   .tunes_threads = args->threads == 0},
+        .device = device};
+    struct nn_error error;
+
+    if (config.leaves.threads == 0 || replica_open(out, &config, &error) < 0)
+        return EXIT_OTHER;
+    if (replica_open_device(*out, &error) == 0)
+        return 0;
+    text_format(why, SETUP_WHY_MAX, "%s", error.text);
+    return EXIT_NOT_STARTED;
+}
+
+static int evaluate(const struct args *args, const struct setup *setup, struct device_choice device,
                     struct nn_matrix *outputs, char why[SETUP_WHY_MAX])
 {
     float *weights = nn_floats(nn_model_parameters(setup->model));
     struct nn_error error = {.key = ""};
-    double loss;
+    struct replica *replica = NULL;
+    double loss = 0;
     int code = EXIT_OTHER;
 
     text_format(why, SETUP_WHY_MAX, "not enough memory to evaluate");
@@ -264,9 +287,11 @@ static int evaluate(const struct args *args, const struct setup *setup, uint32_t
     }
     if (error.text[0])
         fprintf(stderr, "warning: %s\n", error.text);
-    threads = fit_threads(setup, threads, why);
-    if (threads == 0 ||
-        compute_outputs(setup, weights, threads, args->threads == 0, outputs->data, &loss) < 0)
+    code = open_replica(&replica, args, setup, device, why);
+    if (code != 0)
+        goto out;
+    code = EXIT_OTHER;
+    if (compute_outputs(replica, weights, outputs->data, &loss) < 0)
         goto out;
     for (size_t i = 0; i < outputs->rows; i++)
         nn_schema_restore(setup->schema, outputs->data + i * outputs->cols, outputs->cols);
@@ -275,6 +300,7 @@ static int evaluate(const struct args *args, const struct setup *setup, uint32_t
     else if (print(args, setup, outputs->data, loss) == 0)
         code = EXIT_DONE;
 out:
+    replica_free(replica);
     nn_floats_free(weights);
     return code;
 }
@@ -307,7 +333,11 @@ static int run(struct args *args, char why[COMMAND_WHY_MAX])
     const bool has_config = args->second && !has_data;
     char run_config[PATH_MAX];
     struct setup setup;
+    struct device_choice device;
+    struct nn_error error;
 
+    if (device_choice_parse(&device, given.device, &error) < 0)
+        return command_misused("--device: ", error.text, why);
     if (given.samples && !given.predictions)
         return command_misused("--samples needs --predictions F.npy",
                                ": unlabelled samples cannot be scored", why);
@@ -329,7 +359,7 @@ static int run(struct args *args, char why[COMMAND_WHY_MAX])
         outputs.rows = (size_t)nn_dataset_count(setup.test);
         outputs.cols = nn_model_outputs(setup.model);
         outputs.data = nn_floats(outputs.rows * outputs.cols);
-        code = evaluate(args, &setup, args_threads(args), &outputs, why);
+        code = evaluate(args, &setup, device, &outputs, why);
         nn_matrix_free(&outputs);
     }
     setup_close(&setup);
@@ -348,6 +378,8 @@ const struct command eval_command = {
             "  --predictions F.npy  write the model's outputs, one row per sample (logits\n"
             "                       if the loss is cross_entropy or bce)\n"
             "  --samples FILE       use unlabelled samples in any data format instead\n"
-            "                       of data.test; requires --predictions\n",
+            "                       of data.test; requires --predictions\n"
+            "  --device DEVICE      compute on cpu, gpu, gpu:N, opencl, or with auto on a GPU\n"
+            "                       if that is faster (default: " DEVICE_DEFAULT ")\n",
     .run = run,
 };

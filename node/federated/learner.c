@@ -273,10 +273,47 @@ int learner_read(struct learner *learner)
     return 0;
 }
 
+static struct replica_config replica_config_of(const struct learner *learner)
+{
+    const struct engine *engine = &learner->engine;
+    struct replica_config config = {.purpose = REPLICA_ONLY_TRAINS_ROUNDS,
+                                    .leaves = engine_leaves_config(engine),
+                                    .is_proximal = learner->settings.proximal > 0,
+                                    .device = engine->config->device_choice};
+
+    config.leaves.normalize.scale =
+        loading_scale(engine->welcome.scale, nn_dataset_element(engine->train));
+    return config;
+}
+
+static int open_replica(struct learner *learner, const struct replica_config *config)
+{
+    struct engine *engine = &learner->engine;
+
+    if (replica_open(&engine->replica, config, &learner->error) < 0)
+        return refuse(learner, "not enough memory to train %zu parameters", engine->parameters);
+    learner->refusal = (struct nn_error){.text = "the node cannot use its device; see its log"};
+    return replica_open_device(engine->replica, &learner->error);
+}
+
+/* The samples are not final before learner_preprocess, so this replica has none, and is not kept.
+ */
+int learner_check_device(struct learner *learner)
+{
+    struct replica_config config = replica_config_of(learner);
+
+    if (!device_choice_is_named(config.device))
+        return 0;
+    config.leaves.train = config.leaves.test = NULL;
+    const int err = open_replica(learner, &config);
+
+    replica_free(learner->engine.replica);
+    learner->engine.replica = NULL;
+    return err;
+}
+
 void learner_close(struct learner *learner)
 {
-    rounds_free(learner->rounds);
-    leaves_free(learner->leaves);
     engine_close(&learner->engine);
     nn_data_free(&learner->train);
     nn_data_free(&learner->test);
@@ -361,17 +398,11 @@ int learner_measure(struct learner *learner)
 
 static int open_rounds(struct learner *learner)
 {
-    const struct engine *engine = &learner->engine;
-    struct leaves_config config = engine_leaves_config(engine);
+    const struct replica_config config = replica_config_of(learner);
 
-    config.normalize.scale =
-        loading_scale(engine->welcome.scale, nn_dataset_element(engine->train));
-    if (!nn_normalize_ok(&config.normalize))
+    if (!nn_normalize_ok(&config.leaves.normalize))
         return refuse(learner, "data.normalize gives values that are not finite");
-    if (leaves_open(&learner->leaves, &config, &learner->error) < 0 ||
-        rounds_open(&learner->rounds, learner->leaves) < 0)
-        return refuse(learner, "not enough memory to train %zu parameters", engine->parameters);
-    return 0;
+    return open_replica(learner, &config);
 }
 
 int learner_preprocess(struct learner *learner, const char *schema, size_t len)
@@ -403,7 +434,7 @@ void learner_train(struct learner *learner, const struct message *task,
                                      .cancelled = cancelled};
     struct leaves_sum sum;
 
-    rounds_sum(learner->rounds, learner->leaves, &work, learner->result->values, &sum);
+    replica_sum_rounds(learner->engine.replica, &work, learner->result->values, &sum);
     if (!sum.finite)
         memset(learner->result->values, 0, learner->engine.parameters * sizeof(float));
     set_counters(learner, &(struct leaves_sum){.loss = sum.finite ? sum.loss : (double)NAN,
@@ -415,7 +446,9 @@ void learner_evaluate(struct learner *learner)
     struct leaves_sum sum = {.samples = learner->engine.welcome.test.count};
     const struct span all = {0, (uint32_t)schedule_eval_leaves(sum.samples)};
 
-    leaves_evaluate(learner->leaves, learner->weights, all, learner->leaf_results);
+    replica_test(learner->engine.replica, &(struct test_work){.weights = learner->weights,
+                                                              .span = all,
+                                                              .results = learner->leaf_results});
     for (uint32_t i = 0; i < all.count; i++) {
         sum.loss += learner->leaf_results[i].loss;
         sum.correct += learner->leaf_results[i].correct;

@@ -12,7 +12,6 @@
 #include <nn/data.h>
 #include <node/federated/state_dir.h>
 #include <node/train/engine.h>
-#include <train/rounds.h>
 
 struct learner {
     struct federated_settings settings;
@@ -24,14 +23,12 @@ struct learner {
     struct offer *offer;
     char group_path[STATE_PATH_MAX]; /* "": its group is not on disk */
 
-    struct engine engine; /* its model, schedule and WELCOME; it has no replica */
+    struct engine engine; /* its replica has no state, and is NULL before learner_preprocess */
     struct nn_schema *schema;
     struct nn_source sources[2]; /* by enum body_which */
     struct config_csv csv;       /* how the offered tables are read */
     struct nn_data_options options;
     struct nn_data train, test;
-    struct leaves *leaves; /* NULL before learner_preprocess, like the next */
-    struct rounds *rounds;
     struct nn_result *leaf_results;
     double *sums;
     float *weights;
@@ -50,6 +47,9 @@ int learner_open(struct learner *learner, const struct node_config *config,
 
 /* Reads the offered files, once the run is approved. */
 int learner_read(struct learner *learner);
+
+/* Refuses a named device that fails its proof.  The model must have its constants. */
+int learner_check_device(struct learner *learner);
 void learner_close(struct learner *learner);
 
 size_t learner_value_count(const struct learner *learner, enum federated_task task);

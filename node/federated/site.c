@@ -102,8 +102,10 @@ static struct node_job_error prepare(void *state, const struct message *welcome,
         site->err = approval_obtain(&site->learner, &site->cancelled);
     if (site->err == 0)
         site->err = learner_read(&site->learner);
-    if (site->err == 0)
+    if (site->err == 0) {
         constants_lend(&site->constants, site->learner.engine.model);
+        site->err = learner_check_device(&site->learner);
+    }
     return error_of(site);
 }
 
@@ -164,7 +166,7 @@ static void run_task(struct job *job)
         return;
     if (site->task.fed_task.type == TASK_STATISTICS)
         site->err = learner_measure(learner);
-    else if (!learner->leaves)
+    else if (!learner->engine.replica)
         site->err = learner_preprocess(learner, site->schema.bytes, site->schema.len);
     if (site->err == 0 && site->task.fed_task.type == TASK_TRAIN)
         learner_train(learner, &site->task, &site->cancelled);
@@ -241,6 +243,7 @@ static struct node_job_error on_computed(void *state, const struct input *input)
     struct site *site = state;
     struct meter *meter = &site->uplink->meter;
 
+    engine_log_device(&site->learner.engine, site->uplink->out);
     if (site->err < 0)
         return error_of(site);
     if (site->job.kind == JOB_GRADIENT)

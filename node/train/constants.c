@@ -6,15 +6,31 @@
 
 #include <assert.h>
 
-static enum pieces_status on_welcome(struct constants *constants, struct uplink *uplink,
-                                     const struct input *input)
+/* Preparing reports a malformed one. */
+static struct body_welcome read_welcome(const struct input *input)
 {
     struct body_welcome welcome = {0};
 
-    /* Preparing reports a malformed one. */
     body_welcome_decode(&welcome, input->body, input->body_len);
-    if (!constants_are_complete(constants) || constants->len != welcome.tuning.constants_len ||
-        constants->hash != welcome.tuning.constants_hash)
+    return welcome;
+}
+
+bool constants_are_replaced_by(const struct constants *constants, const struct input *input)
+{
+    if (input->head.kind != MSG_WELCOME)
+        return false;
+    const struct body_welcome welcome = read_welcome(input);
+
+    return !constants_are_complete(constants) || constants->len != welcome.tuning.constants_len ||
+           constants->hash != welcome.tuning.constants_hash;
+}
+
+static enum pieces_status on_welcome(struct constants *constants, struct uplink *uplink,
+                                     const struct input *input)
+{
+    const struct body_welcome welcome = read_welcome(input);
+
+    if (constants_are_replaced_by(constants, input))
         pieces_close(&constants->pieces);
     constants->len = welcome.tuning.constants_len;
     constants->hash = welcome.tuning.constants_hash;

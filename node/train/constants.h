@@ -15,6 +15,9 @@ struct constants {
     struct pieces pieces;
 };
 
+/* Whether this message frees the constants that it holds. */
+bool constants_are_replaced_by(const struct constants *constants, const struct input *input);
+
 /* For a job's `setup`.  A WELCOME may free the constants that a model has borrowed. */
 enum pieces_status constants_on_message(struct constants *constants, struct uplink *uplink,
                                         const struct input *input);

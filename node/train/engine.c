@@ -60,6 +60,7 @@ static int open_replica(struct engine *engine, struct nn_error *error)
                       ? optimizer_outer(&welcome->strategy, welcome->rounds.outer_momentum)
                       : leaves.optim,
         .keeps_best = welcome->keeps_best,
+        .device = engine->config->device_choice,
     };
     const int err = replica_open(&engine->replica, &config, error);
 
@@ -68,10 +69,8 @@ static int open_replica(struct engine *engine, struct nn_error *error)
     engine->state_floats =
         engine->parameters * (1 + nn_optim_vectors(&config.update) + config.keeps_best);
     /* Most runs start from these weights, which then need not be sent. */
-    nn_model_init(engine->model, welcome->seed, replica_state(engine->replica));
-    engine_set_state(engine, 0,
-                     nn_hash64(replica_state(engine->replica), engine->parameters * sizeof(float)),
-                     &(struct scores){.stale = 0});
+    replica_init_weights(engine->replica);
+    engine_set_state(engine, 0, replica_hash(engine->replica), &(struct scores){.stale = 0});
     return 0;
 }
 
@@ -212,7 +211,7 @@ static struct demand demand_of(const struct engine *engine)
     const double vectors = 2.0 + nn_optim_vectors(&leaves.optim) + welcome->keeps_best;
     const double leaf_len =
         (double)nn_model_cost(engine->model, leaf_max(engine), false).arena_bytes;
-    struct demand demand = leaves_demand(&leaves, welcome->test.count);
+    struct demand demand = replica_demand(&leaves, welcome->test.count);
 
     demand.threads = engine->config->worker.threads;
     demand.fixed_len = vectors * sizeof(float) * (double)engine->parameters;
@@ -361,7 +360,7 @@ void engine_set_state(struct engine *engine, uint64_t step, uint64_t hash,
 
 struct worker_layout engine_worker_layout(const struct engine *engine, uint32_t workers)
 {
-    const struct nn_optim *inner = &leaves_config(replica_leaves(engine->replica))->optim;
+    const struct nn_optim *inner = &replica_settings(engine->replica)->optim;
 
     return strategy_worker_layout(&engine->welcome.strategy, workers, engine->parameters,
                                   nn_optim_vectors(inner));
@@ -395,11 +394,17 @@ bool engine_holds(const struct engine *engine, uint64_t step)
 
 void engine_keep_best(const struct engine *engine)
 {
-    float *state = replica_state(engine->replica);
-
     if (engine->welcome.keeps_best && engine->scores.best.step == engine->step)
-        memcpy(state + engine->state_floats - engine->parameters, state,
-               engine->parameters * sizeof *state);
+        replica_keep_best(engine->replica);
+}
+
+void engine_log_device(const struct engine *engine, struct actions *out)
+{
+    const struct device_notice *notice;
+
+    while (engine->replica && (notice = replica_next_notice(engine->replica)))
+        actions_event(out, notice->is_warning ? EVENT_WARNING_TEXT : EVENT_NOTE, "%s",
+                      notice->text);
 }
 
 void engine_send_reports(struct engine *engine, struct uplink *uplink, uint64_t first)

@@ -96,8 +96,13 @@ bool feed_start(struct feed *feed, const struct engine *engine, const struct inp
     if (!add_workers(feed, engine, &request))
         return false;
     for (uint32_t i = 0; i < request.vectors; i++) {
-        add_copy(feed, (struct message){.piece = {.record = PIECE_VECTOR, .vector = i}},
-                 replica_state(engine->replica) + i * parameters, parameters * sizeof(float));
+        struct mail_queue copy = {NULL, NULL};
+        struct mail *body = mail_add(&copy, 0, parameters * sizeof(float));
+
+        if (body)
+            replica_fetch(engine->replica, (struct vector_range){i * parameters, parameters},
+                          body->bytes);
+        add(feed, (struct message){.piece = {.record = PIECE_VECTOR, .vector = i}}, body);
     }
     return true;
 }

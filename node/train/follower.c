@@ -148,7 +148,10 @@ static bool take_vector(struct follower *follower, const struct follower_record 
         return false;
     engine->has_state = false;
     follower->vectors++;
-    return copy_floats(record, replica_state(engine->replica) + first, engine->parameters);
+    if (record->len != engine->parameters * sizeof(float))
+        return false;
+    replica_store(engine->replica, (struct vector_range){first, engine->parameters}, record->bytes);
+    return true;
 }
 
 /* The donor leaves out the vectors that the first RUN makes obsolete, so the state is whole only

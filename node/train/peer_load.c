@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 #include <node/train/peer_load.h>
 
-#include <string.h>
-
 static const uint64_t report_every_ns = 100000000;
 
 enum { WINDOW_FLOATS = 128 * TRAINING_STATE_FLOATS }; /* 8 MB, or a gigabit for 67 ms */
@@ -47,7 +45,7 @@ void peer_load_on_state(struct peer_load *load, const struct input *input)
     }
     engine->has_state = false;
     engine_drop_workers(engine);
-    memcpy(replica_state(engine->replica) + load->received, input->body, input->body_len);
+    replica_store(engine->replica, (struct vector_range){load->received, floats}, input->body);
     load->received += floats;
     if (load->received == load->request.load.float_count) {
         engine_set_state(engine, load->request.load.step, load->request.load.weights_hash,
@@ -101,9 +99,12 @@ void peer_load_on_fetch(const struct peer_load *load, const struct input *input,
         .kind = MSG_STATE, .view = input->head.view, .state.first_float = fetch->first_float};
     struct action *answer = peering_send(load->peering, input->conn, head);
 
-    if (holds && is_in_range) {
-        actions_copy_body(load->peering->uplink->out, answer,
-                          replica_state(engine->replica) + fetch->first_float,
-                          (fetch->end_float - fetch->first_float) * sizeof(float));
-    }
+    if (!holds || !is_in_range)
+        return;
+    const struct vector_range range = {fetch->first_float, fetch->end_float - fetch->first_float};
+    uint8_t *body =
+        actions_new_body(load->peering->uplink->out, answer, range.count * sizeof(float));
+
+    if (body)
+        replica_fetch(engine->replica, range, body);
 }

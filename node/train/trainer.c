@@ -29,6 +29,7 @@ struct trainer {
     struct nn_error error;      /* of preparing */
     struct message job_request; /* the EVAL that the job computes */
     struct nn_result *results;
+    uint32_t rehearsed_leaves; /* for each thread */
 
     struct uplink *uplink;
     struct engine engine;
@@ -47,6 +48,7 @@ struct trainer {
     uint64_t sample_wait_ns;      /* since the last STATUS */
     uint64_t sample_wait_from_ns; /* 0: it is not waiting for samples */
     size_t loaded_floats;
+    struct transfer_out fetched;
     struct message evals[TRAINING_EVALS_MAX];
     uint32_t evals_count;
     uint64_t messages;      /* chunks and samples received: a sign of progress */
@@ -83,6 +85,9 @@ static enum pieces_status on_setup(void *state, const struct input *input)
 {
     struct trainer *trainer = state;
 
+    /* A device may be opening in the background, with the model of the run before. */
+    if (trainer->engine.replica && constants_are_replaced_by(&trainer->constants, input))
+        replica_close_device(trainer->engine.replica);
     return constants_on_message(&trainer->constants, trainer->uplink, input);
 }
 
@@ -92,10 +97,12 @@ static struct node_job_error prepare(void *state, const struct message *welcome,
     struct trainer *trainer = state;
 
     trainer->error = (struct nn_error){.text = "not enough memory"};
-    const int err = engine_prepare(&trainer->engine, welcome, body, &trainer->error);
+    int err = engine_prepare(&trainer->engine, welcome, body, &trainer->error);
 
-    if (err == 0)
+    if (err == 0) {
         constants_lend(&trainer->constants, trainer->engine.model);
+        err = replica_open_device(trainer->engine.replica, &trainer->error);
+    }
     return (struct node_job_error){.text = err < 0 ? trainer->error.text : NULL};
 }
 
@@ -113,6 +120,7 @@ static struct body_ready start(void *state)
     actions_event(trainer->uplink->out, EVENT_JOINED,
                   "run=%016" PRIx64 " train_data=%s test_data=%s", trainer->uplink->run_id,
                   ready.has_train ? "own" : "sent", ready.has_test ? "own" : "sent");
+    engine_log_device(engine, trainer->uplink->out);
     return ready;
 }
 
@@ -129,18 +137,19 @@ static void halt(void *state)
     trainer->job_request.kind = 0; /* the result of an evaluation in progress is not wanted */
     trainer->evals_count = 0;
     trainer->loaded_floats = 0;
+    transfer_stop(&trainer->fetched);
 }
 
 /* ---------- evaluating and measuring ---------- */
 
 static void run_job(struct job *job)
 {
-    const struct trainer *trainer = (const struct trainer *)job;
+    struct trainer *trainer = (struct trainer *)job;
     const struct message_eval *eval = &trainer->job_request.eval;
     struct replica *replica = trainer->engine.replica;
 
     if (job->kind == JOB_MEASURE)
-        replica_rehearse(replica);
+        trainer->rehearsed_leaves = replica_rehearse(replica);
     else
         replica_evaluate(replica, (struct span){eval->first_leaf, eval->leaf_count},
                          trainer->results);
@@ -205,7 +214,7 @@ static void send_evaluated(struct trainer *trainer)
 
 static uint32_t chosen_threads(const struct engine *engine)
 {
-    return replica_threads(engine->replica)->tuner.chosen;
+    return replica_pace(engine->replica).threads;
 }
 
 /* A virtual worker takes several steps of several leaves each. */
@@ -222,7 +231,8 @@ static uint64_t rehearsals_per_leaf(const struct engine *engine)
 
 static void on_rehearsed(struct trainer *trainer, uint64_t busy_ns)
 {
-    const uint64_t leaf_ns = (busy_ns + 1) * rehearsals_per_leaf(&trainer->engine);
+    const uint64_t leaf_ns =
+        (busy_ns / trainer->rehearsed_leaves + 1) * rehearsals_per_leaf(&trainer->engine);
     const uint64_t repeats =
         trainer->rehearsals < REHEARSALS_MAX ? REHEARSALS_MAX - 1 - trainer->rehearsals : 0;
 
@@ -252,10 +262,13 @@ static struct node_job_error on_computed(void *state, const struct input *input)
 {
     struct trainer *trainer = state;
     const struct job *done = input->job;
+    const uint32_t repeats = done->kind == JOB_MEASURE ? trainer->rehearsed_leaves : 1;
 
+    engine_log_device(&trainer->engine, trainer->uplink->out);
     if ((done->kind == JOB_GRADIENT || done->kind == JOB_MEASURE) && done->samples > 0)
         meter_add_work(&trainer->uplink->meter,
-                       done->samples * nn_model_flops(trainer->engine.model), input->busy_ns);
+                       done->samples * repeats * nn_model_flops(trainer->engine.model),
+                       input->busy_ns);
     if (done != &trainer->job)
         executor_on_computed(&trainer->executor, input);
     else if (done->kind == JOB_MEASURE)
@@ -309,7 +322,7 @@ static const char *on_request(struct trainer *trainer, const struct input *input
     if (head->kind == MSG_RUN)
         return executor_on_run(&trainer->executor, input);
     if (head->kind == MSG_FETCH)
-        return transfer_on_fetch(&trainer->engine, trainer->uplink, head) ? NULL : bad_request;
+        return transfer_on_fetch(&trainer->fetched, &trainer->engine, head) ? NULL : bad_request;
     if (head->kind == MSG_LOAD)
         return trainer->loaded_floats == 0 && peer_load_start(&trainer->load, input) ? NULL
                                                                                      : bad_request;
@@ -410,6 +423,14 @@ static void on_transfer(void *state, const struct input *input)
         follower_on_piece(&trainer->follower, input);
 }
 
+static void on_released(void *state, const struct input *input)
+{
+    struct trainer *trainer = state;
+
+    assert(input->user == &trainer->fetched);
+    transfer_on_released(&trainer->fetched);
+}
+
 static void send_status(struct trainer *trainer)
 {
     struct engine *engine = &trainer->engine;
@@ -470,6 +491,8 @@ static const char *advance(void *state)
     link_timer_advance(&trainer->link_timer, trainer->peering);
     round_trips_advance(&trainer->round_trips, trainer->peering);
     peer_load_advance(&trainer->load);
+    if (!transfer_send(&trainer->fetched, &trainer->engine, trainer->uplink))
+        return error;
     if (error || trainer->uplink->jobs > 0 || trainer->executor.exchange ||
         trainer->follower.is_active || trainer->load.is_active)
         return error;
@@ -523,6 +546,7 @@ const struct node_job_type training_job_type = {
     .message = on_message,
     .transfer = on_transfer,
     .computed = on_computed,
+    .released = on_released,
     .advance = advance,
     .halt = halt,
     .is_blocked = is_blocked,

@@ -1,48 +1,75 @@
 /* SPDX-License-Identifier: MIT */
 #include <node/train/transfer.h>
 
+#include <cluster/util/numbers.h>
+
 #include <assert.h>
 
-/* Floats first ... end - 1 of a snapshot; NULL: they are not held here in one piece. */
-static float *locate(const struct engine *engine, uint64_t first, uint64_t end)
+enum { WINDOW_PIECES = 128 }; /* 8 MB, or a gigabit for 67 ms */
+
+/* The first float of its workers in a snapshot. */
+static size_t workers_first(const struct engine *engine)
+{
+    return engine->state_floats + engine->workers.span.first * engine->workers.worker_floats;
+}
+
+/* Whether floats first ... end - 1 of a snapshot are all in the replica, or all in its workers. */
+static bool holds(const struct engine *engine, uint64_t first, uint64_t end)
 {
     const struct worker_set *workers = &engine->workers;
-    const size_t base = engine->state_floats + workers->span.first * workers->worker_floats;
+    const size_t base = workers_first(engine);
 
     assert(engine->replica);
     assert((uint64_t)workers->span.first + workers->span.count <= workers->workers);
     if (first > end)
-        return NULL;
-    if (end <= engine->state_floats)
-        return replica_state(engine->replica) + first;
-    if (first < base || end > base + workers->span.count * workers->worker_floats)
-        return NULL;
-    return workers->floats + (first - base);
+        return false;
+    return end <= engine->state_floats ||
+           (first >= base && end <= base + workers->span.count * workers->worker_floats);
 }
 
-/* The replicated state is lent, not copied: STATUS follows it on an ordered channel, and nothing
- * changes it until the coordinator has answered that.  The workers' memory does not live that long.
- */
-bool transfer_on_fetch(const struct engine *engine, struct uplink *uplink,
+bool transfer_on_fetch(struct transfer_out *out, const struct engine *engine,
                        const struct message *head)
 {
-    const uint64_t end = head->fetch.end_float;
-
-    if (!engine->has_state || engine->step != head->fetch.step ||
-        !locate(engine, head->fetch.first_float, end))
+    if (!engine_holds(engine, head->fetch.step) ||
+        !holds(engine, head->fetch.first_float, head->fetch.end_float))
         return false;
-    for (uint64_t at = head->fetch.first_float; at < end; at += TRAINING_STATE_FLOATS) {
-        struct action *action =
-            uplink_send(uplink, (struct message){.kind = MSG_STATE, .state.first_float = at});
-
-        action->body = locate(engine, at, end);
-        assert(action->body);
-        action->body_len =
-            sizeof(float) * (end - at < TRAINING_STATE_FLOATS ? end - at : TRAINING_STATE_FLOATS);
-        if (at >= engine->state_floats)
-            actions_copy_body(uplink->out, action, action->body, action->body_len);
-    }
+    out->next_float = head->fetch.first_float;
+    out->end_float = head->fetch.end_float;
     return true;
+}
+
+bool transfer_send(struct transfer_out *out, const struct engine *engine, struct uplink *uplink)
+{
+    while (out->next_float < out->end_float && out->in_flight < WINDOW_PIECES) {
+        const struct vector_range range = {
+            out->next_float, min(out->end_float - out->next_float, TRAINING_STATE_FLOATS)};
+        struct action *send = uplink_send(
+            uplink, (struct message){.kind = MSG_STATE, .state.first_float = range.first});
+        uint8_t *body = actions_new_body(uplink->out, send, range.count * sizeof(float));
+
+        if (!body)
+            break; /* the node exits for lack of memory */
+        if (range.first < engine->state_floats)
+            replica_fetch(engine->replica, range, body);
+        else
+            memcpy(body, engine->workers.floats + (range.first - workers_first(engine)),
+                   range.count * sizeof(float));
+        send->user = out;
+        out->in_flight++;
+        out->next_float += range.count;
+    }
+    return out->next_float == out->end_float;
+}
+
+void transfer_on_released(struct transfer_out *out)
+{
+    assert(out->in_flight > 0);
+    out->in_flight--;
+}
+
+void transfer_stop(struct transfer_out *out)
+{
+    out->end_float = out->next_float;
 }
 
 static size_t held_floats(const struct engine *engine)
@@ -57,16 +84,20 @@ bool transfer_on_state(struct engine *engine, size_t *loaded, const struct input
     const size_t skipped = *loaded < engine->state_floats
                                ? 0
                                : engine->workers.span.first * engine->workers.worker_floats;
-    float *to = state->first_float == *loaded + skipped
-                    ? locate(engine, state->first_float, state->first_float + count)
-                    : NULL;
+    const struct span workers = {state->first_worker, state->worker_count};
 
-    if (!to || (*loaded == 0 && !engine_open_workers(
-                                    engine, (struct span){state->first_worker, state->worker_count},
-                                    state->total_workers)))
+    if (state->first_float != *loaded + skipped ||
+        !holds(engine, state->first_float, state->first_float + count))
+        return false;
+    if (*loaded == 0 && !engine_open_workers(engine, workers, state->total_workers))
         return false;
     engine->has_state = false;
-    memcpy(to, input->body, count * sizeof(float));
+    if (state->first_float + count <= engine->state_floats)
+        replica_store(engine->replica, (struct vector_range){state->first_float, count},
+                      input->body);
+    else
+        memcpy(engine->workers.floats + (state->first_float - workers_first(engine)), input->body,
+               count * sizeof(float));
     *loaded += count;
     assert(*loaded <= held_floats(engine));
     return true;

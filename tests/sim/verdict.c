@@ -7,6 +7,7 @@
 
 #include <node/train/executor.h>
 
+#include <assert.h>
 #include <inttypes.h>
 #include <math.h>
 #include <stdlib.h>
@@ -178,25 +179,36 @@ void verdict_on_record(void *state, const void *bytes, uint64_t now_ns)
     }
 }
 
+static uint64_t state_hash(const struct replica *replica, uint32_t vectors)
+{
+    const size_t floats = vectors * nn_model_parameters(replica_settings(replica)->model);
+    float *state = malloc(floats * sizeof *state);
+
+    assert(state);
+    replica_fetch(replica, (struct vector_range){0, floats}, state);
+    const uint64_t hash = nn_hash64(state, floats * sizeof *state);
+
+    free(state);
+    return hash;
+}
+
 void verdict_on_applied(struct machine *node, const struct exchange *exchange)
 {
     struct world *world = node->world;
     const struct exchange_config *config = &exchange->config;
     const struct uplink *uplink = ((const struct peering *)config->context)->uplink;
     const uint64_t step = exchange->outcome.step;
-    const float *state = replica_state(config->replica);
-    const size_t len = nn_model_parameters(exchange->run->model) * sizeof(float);
     const uint32_t *cuts = &config->cuts[config->group.rank];
     const uint32_t leaves = schedule_step(&exchange->run->schedule, step).leaves;
     const struct applied own = {
         uplink->run_id, uplink->view,
-        nn_hash64(state, len * (1 + nn_optim_vectors(&world->problem->coord.optim)))};
+        state_hash(config->replica, 1 + nn_optim_vectors(&world->problem->coord.optim))};
     struct vector_range buckets[BUCKETS_MAX];
     struct applied *other = &world->applied[step];
     struct world_step *first = &world->outcome->steps[step];
 
     if (!is_ring(world) && !is_adaptive(world) &&
-        nn_hash64(state, len) != world->problem->hashes[step])
+        replica_hash(config->replica) != world->problem->hashes[step])
         world_fail(world, "%s differs from the oracle after step %" PRIu64, node->name, step);
     if (config->follows)
         return;

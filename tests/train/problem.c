@@ -55,22 +55,27 @@ void problem_close(struct problem *problem)
     free(problem);
 }
 
+struct replica_config problem_config(const struct problem *problem, uint32_t threads)
+{
+    return (struct replica_config){.leaves = {.model = problem->model,
+                                              .train = problem->train,
+                                              .schedule = problem->schedule,
+                                              .normalize = problem->normalize,
+                                              .optim = problem->local,
+                                              .seed = PROBLEM_SEED,
+                                              .threads = threads,
+                                              .tunes_threads = problem->tunes_threads},
+                                   .update = problem->update};
+}
+
 struct replica *problem_replica(const struct problem *problem, uint32_t threads)
 {
-    const struct replica_config config = {.leaves = {.model = problem->model,
-                                                     .train = problem->train,
-                                                     .schedule = problem->schedule,
-                                                     .normalize = problem->normalize,
-                                                     .optim = problem->local,
-                                                     .seed = PROBLEM_SEED,
-                                                     .threads = threads,
-                                                     .tunes_threads = problem->tunes_threads},
-                                          .update = problem->update};
+    const struct replica_config config = problem_config(problem, threads);
     struct nn_error error;
     struct replica *replica;
 
     ck_assert_int_eq(replica_open(&replica, &config, &error), 0);
-    nn_model_init(problem->model, PROBLEM_SEED, replica_state(replica));
+    replica_init_weights(replica);
     return replica;
 }
 
@@ -82,7 +87,7 @@ void problem_gradient(struct replica *replica, const float *weights, uint64_t st
     struct leaves_sum sums[TREE_PARTS_MAX];
 
     ck_assert_uint_eq(replica_buckets(replica, buckets), 1);
-    memcpy(replica_state(replica), weights, buckets[0].count * sizeof *weights);
+    replica_store(replica, buckets[0], weights);
     ck_assert_int_eq(replica_compute(replica, &work, 0, sums), 0);
     memcpy(grad, replica_gradient(replica, 0), buckets[0].count * sizeof *grad);
     *sum = sums[0];

@@ -22,6 +22,8 @@ struct problem *problem_open(const struct nn_description *description,
                              const struct schedule *schedule);
 void problem_close(struct problem *problem);
 
+struct replica_config problem_config(const struct problem *problem, uint32_t threads);
+
 /* Starts with the model's initial weights. */
 struct replica *problem_replica(const struct problem *problem, uint32_t threads);
 

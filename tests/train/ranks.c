@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { INPUTS = 3 };
+enum { INPUTS = 3, STATE_FLOATS_MAX = 128 };
 
 const struct nn_optim ranks_optim = {.kind = NN_MOMENTUM, .lr = 0.01, .momentum = 0.5};
 
@@ -42,22 +42,27 @@ static void open_replicas(void)
             abort();
 }
 
-static size_t state_len(void)
+static struct vector_range whole_state(void)
 {
-    return nn_model_parameters(model) * (1 + nn_optim_vectors(&ranks_optim)) * sizeof(float);
+    const size_t floats = nn_model_parameters(model) * (1 + nn_optim_vectors(&ranks_optim));
+
+    assert(floats <= STATE_FLOATS_MAX);
+    return (struct vector_range){0, floats};
 }
 
 void ranks_open(struct ranks *ranks, uint32_t size)
 {
+    _Alignas(64) float state[STATE_FLOATS_MAX] = {0};
+
     assert(size <= RANKS_MAX);
     nn_thread_init();
     if (!model)
         open_replicas();
+    nn_model_init(model, 1, state);
     *ranks = (struct ranks){.size = size};
     for (uint32_t r = 0; r < size; r++) {
         ranks->list[r] = (struct rank){.all = ranks, .replica = replicas[r]};
-        memset(replica_state(replicas[r]), 0, state_len());
-        nn_model_init(model, 1, replica_state(replicas[r]));
+        replica_store(replicas[r], whole_state(), state);
     }
 }
 
@@ -153,5 +158,8 @@ void ranks_deliver(struct ranks *ranks, struct mail *mail)
 
 uint64_t ranks_hash(const struct ranks *ranks, uint32_t rank)
 {
-    return nn_hash64(replica_state(ranks->list[rank].replica), state_len());
+    float state[STATE_FLOATS_MAX];
+
+    replica_fetch(ranks->list[rank].replica, whole_state(), state);
+    return nn_hash64(state, whole_state().count * sizeof *state);
 }

@@ -270,7 +270,7 @@ START_TEST(exchange__a_gradient_that_is_not_finite_ends_it_before_anything_is_se
     const struct exchange_config config =
         open_variant((enum variant)_i, CODEC_INT8, (struct route_group){ROUTE_MESH, 0, 2});
 
-    replica_state(ranks.list[1].replica)[0] = NAN;
+    replica_store(ranks.list[1].replica, (struct vector_range){0, 1}, &(float){NAN});
     ranks_start(&ranks, &config);
     ranks_settle(&ranks, 1);
     ck_assert_int_eq(exchange_of(1)->outcome.status, EXCHANGE_BAD_GRADIENT);

@@ -8,6 +8,7 @@
 #include <cluster/threads/thread_system.h>
 #include <tests/nn/suite.h>
 #include <tools/bench/cores/imitated_machine.h>
+#include <train/step_threads.h>
 
 enum { IDLE_NS = 1000000 /* after which all threads sleep */, LEAF_LAYERS = 3 };
 

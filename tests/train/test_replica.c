@@ -165,17 +165,31 @@ static void collect(struct replica *replica, const struct replica_work *work, si
     nn_floats_free(zeros);
 }
 
+static float *fetch_floats(const struct replica *replica, size_t count)
+{
+    float *floats = nn_floats(count);
+
+    replica_fetch(replica, (struct vector_range){0, count}, floats);
+    return floats;
+}
+
+static void expect_state(const struct replica *replica, const float *expected, size_t count)
+{
+    float *state = fetch_floats(replica, count);
+
+    ck_assert_mem_eq(state, expected, count * sizeof *state);
+    nn_floats_free(state);
+}
+
 /* Leaves the sum of the last subtree in the gradient of part 0, and returns its report. */
 static struct leaves_sum check_share(const struct problem *problem, struct replica *replica,
                                      struct replica_work work)
 {
     const struct schedule_step at = schedule_step(&problem->schedule, work.step);
-    const struct reference ref = {problem,
-                                  {.weights = replica_state(replica),
-                                   .step = work.step,
-                                   .epoch = at.epoch,
-                                   .batch = at.slice}};
     const size_t parameters = nn_model_parameters(problem->model);
+    float *weights = fetch_floats(replica, parameters);
+    const struct reference ref = {
+        problem, {.weights = weights, .step = work.step, .epoch = at.epoch, .batch = at.slice}};
     struct span parts[TREE_PARTS_MAX];
     const size_t count = tree_parts(at.leaves, work.share, parts);
     float *got = nn_floats(count * parameters), *expected = replica_gradient(replica, 0);
@@ -192,6 +206,7 @@ static struct leaves_sum check_share(const struct problem *problem, struct repli
             ck_assert_mem_eq(got + i * parameters, expected, parameters * sizeof *got);
     }
     nn_floats_free(got);
+    nn_floats_free(weights);
     return sum;
 }
 
@@ -229,7 +244,7 @@ static void check_training(const struct nn_description *description, struct sche
         nn_optim_apply(&problem->update, problem->model, step + 1, sum.samples, state,
                        replica_gradient(replica, 0), state + parameters);
         ck_assert(replica_apply(replica, step, bad));
-        ck_assert_mem_eq(replica_state(replica), state, floats * sizeof *state);
+        expect_state(replica, state, floats);
     }
     nn_floats_free(state);
     replica_free(replica);
@@ -312,17 +327,20 @@ START_TEST(replica__reports_overflow_in_a_factored_gradient)
 
     problem->normalize.deviation = 1e-36;
     struct replica *replica = problem_replica(problem, 2);
-    float *weights = replica_state(replica);
+    const struct vector_range all = {0, nn_model_parameters(problem->model)};
+    float *weights = fetch_floats(replica, all.count);
     for (size_t i = 0; i < first.count; i++)
         weights[i] *= 1e-30f;
     do {
         for (size_t i = 0; i < last.count; i++)
             weights[last.offset + i] *= 2;
+        replica_store(replica, all, weights);
         sum = check_share(problem, replica, (struct replica_work){0, {2, 2}, true, NULL});
     } while (sum.finite && ++doublings < 20);
     ck_assert_int_gt(doublings, 0);
     ck_assert(isfinite(sum.loss));
     ck_assert_uint_eq(sum.bad >> 32, 1);
+    nn_floats_free(weights);
     replica_free(replica);
     problem_close(problem);
 }
@@ -346,7 +364,7 @@ START_TEST(replica__restores_the_weights_after_a_bad_update)
         replica_gradient(replica, 0)[tensor.offset + tensor.count - 1] = NAN;
         ck_assert(!replica_apply(replica, 0, bad));
         ck_assert_str_eq(bad, tensor.name);
-        ck_assert_mem_eq(replica_state(replica), before, parameters * sizeof *before);
+        expect_state(replica, before, parameters);
         replica_free(replica);
     }
     nn_floats_free(before);
@@ -368,7 +386,10 @@ START_TEST(replica__finishes_dense_layers_before_convolutions)
     ck_assert_uint_eq(buckets[0].first, nn_model_tensor(problem->model, 4).offset);
     ck_assert_int_eq(replica_compute(replica, &work, 0, sums), 0);
     /* Only a backward pass that has yet to run sees that the convolutions' weights are now zero. */
-    memset(replica_state(replica), 0, buckets[1].count * sizeof(float));
+    float *zeros = nn_floats(buckets[1].count);
+
+    replica_store(replica, buckets[1], zeros);
+    nn_floats_free(zeros);
     ck_assert_int_eq(replica_compute(replica, &work, 1, sums), 0);
     ck_assert(replica_gradient(replica, 0)[0] == 0);
     ck_assert(replica_gradient(replica, 0)[buckets[1].count - 1] != 0);

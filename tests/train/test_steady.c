@@ -149,7 +149,7 @@ END_TEST
 
 START_TEST(run__of_ten_thousand_steps_stays_as_large_and_is_repeated)
 {
-    char hashes[2][17];
+    uint64_t hashes[2];
 
     for (uint32_t threads = 1; threads <= 2; threads++) {
         struct run run;
@@ -162,11 +162,10 @@ START_TEST(run__of_ten_thousand_steps_stays_as_large_and_is_repeated)
                 early = atomic_load(&allocations);
         }
         ck_assert_uint_eq(atomic_load(&allocations), early);
-        nn_weights_hash(replica_state(run.replica), nn_model_parameters(run.problem->model),
-                        hashes[threads - 1]);
+        hashes[threads - 1] = replica_hash(run.replica);
         close_run(&run);
     }
-    ck_assert_str_eq(hashes[0], hashes[1]);
+    ck_assert_uint_eq(hashes[0], hashes[1]);
 }
 END_TEST
 

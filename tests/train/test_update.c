@@ -13,7 +13,7 @@
 enum { THREADS = 3, SAMPLES = 37, SIDE = 24, CHANNELS = 3, INPUTS = CHANNELS * SIDE * SIDE };
 
 static struct problem *problem;
-static struct replica *replica;
+static struct leaves *leaves;
 static size_t parameters;
 static float *gradient;
 
@@ -28,7 +28,10 @@ static void open_problem(void)
         .samples = SAMPLES, .batch = SAMPLES, .leaf = SAMPLES, .epochs = 1};
 
     problem = problem_open(&description, &schedule);
-    replica = problem_replica(problem, THREADS);
+    const struct leaves_config config = problem_config(problem, THREADS).leaves;
+    struct nn_error error;
+
+    ck_assert_int_eq(leaves_open(&leaves, &config, &error), 0);
     parameters = nn_model_parameters(problem->model);
     gradient = nn_floats(parameters);
 }
@@ -36,7 +39,7 @@ static void open_problem(void)
 static void close_problem(void)
 {
     nn_floats_free(gradient);
-    replica_free(replica);
+    leaves_free(leaves);
     problem_close(problem);
 }
 
@@ -57,7 +60,7 @@ static void expect_serial_step(double clip)
 
     nn_optim_apply(&optim, problem->model, 1, 1, serial, gradient, NULL);
     update_apply(
-        replica_leaves(replica), &optim,
+        leaves, &optim,
         (struct nn_update){.step = 1, .samples = 1, .weights = shared, .grad_sum = gradient});
     ck_assert(memcmp(shared, serial, parameters * sizeof *serial) == 0);
     nn_floats_free(serial);
@@ -93,8 +96,8 @@ START_TEST(update__a_factor_between_two_floats_is_rounded_as_on_one_thread)
         const struct nn_optim optim = {.clip = halfway * norm};
         const struct nn_update update = {.samples = 1, .grad_sum = gradient};
         const double serial = nn_optim_clip(&optim, problem->model, 1, gradient);
-        const double shared = nn_optim_clip_shared(&optim, problem->model, &update,
-                                                   &replica_threads(replica)->for_nn);
+        const double shared =
+            nn_optim_clip_shared(&optim, problem->model, &update, &leaves_threads(leaves)->for_nn);
 
         ck_assert_double_eq_tol(serial, halfway, 1e-15);
         ck_assert_mem_eq(&shared, &serial, sizeof serial);
@@ -111,7 +114,7 @@ START_TEST(samples__threads_gather_and_augment_a_leaf_as_one_does)
     uint64_t ids[SAMPLES];
 
     open_problem();
-    struct leaves_config config = *leaves_config(replica_leaves(replica));
+    struct leaves_config config = *leaves_config(leaves);
     float *x = nn_floats((size_t)INPUTS * SAMPLES);
 
     config.augment = (struct body_augment){
@@ -124,7 +127,7 @@ START_TEST(samples__threads_gather_and_augment_a_leaf_as_one_does)
     ck_assert_int_eq(samples_open(&buffers, problem->model, SAMPLES), 0);
     const struct nn_batch batch =
         samples_for_training(&buffers, &config, &(struct leaves_work){.epoch = 2},
-                             (struct slice){0, SAMPLES}, replica_threads(replica));
+                             (struct slice){0, SAMPLES}, leaves_threads(leaves));
 
     ck_assert_mem_eq(batch.x, x, sizeof *x * INPUTS * SAMPLES);
     ck_assert_mem_eq(batch.labels, labels, sizeof labels);

@@ -6,6 +6,9 @@
  *
  * A step's report has the hash of the new weights.  If the next step follows at once, its first
  * task computes that hash beside the gradient, and the step is committed when that task ends.
+ *
+ * Without peers, a replica that is faster with many steps at a time gets them in one task.  Any
+ * step that it leaves over is taken in the way above, which also explains one that is not finite.
  */
 #include <cluster/util/numbers.h>
 #include <cluster/util/text.h>
@@ -30,7 +33,7 @@ struct all_reduce {
     uint32_t task_buckets; /* without peers there is nothing to overlap, and one task does all */
 
     /* The step in progress. */
-    enum { STEP_NEW, STEP_REDUCING, STEP_UPDATING } state;
+    enum { STEP_NEW, STEP_REDUCING, STEP_UPDATING, STEP_IN_SERIES } state;
     struct schedule_step at;
     uint32_t cuts[ROUTE_RANKS_MAX + 1];
     struct replica_work work;
@@ -41,6 +44,9 @@ struct all_reduce {
     bool defers_hash; /* to the next step */
     uint64_t started_ns, busy_ns, computed_ns;
 
+    uint32_t series_count; /* of STEP_IN_SERIES: the steps that its task is given */
+    bool has_step_left;    /* the last such task has stopped before the next step */
+
     uint32_t applied; /* steps in the replica: those committed, and at most one without its hash */
 
     /* Written by its tasks. */
@@ -50,6 +56,8 @@ struct all_reduce {
     char bad[NN_NAME_MAX];
     uint64_t hash;
     struct mail_queue kept; /* the step's total */
+    uint32_t series_taken;
+    struct replica_step series[TRAINING_RUN_MAX];
 
     struct timing leaf, wait, update;
     uint32_t timed_threads; /* of those in `leaf` */
@@ -199,6 +207,43 @@ static void start_step(struct all_reduce *self)
                           (struct exchange_task){EXCHANGE_TASK_GRADIENT, i, task_samples});
 }
 
+/* How many steps the next task can take by itself; 0: the next step is exchanged. */
+static uint32_t steps_of_series(const struct all_reduce *self)
+{
+    const struct exchange *exchange = &self->exchange;
+    const struct exchange_config *config = &exchange->config;
+    const uint32_t end = min32(config->count, exchange->runs_held);
+
+    if (config->group.size > 1 || config->keeps_totals || self->has_step_left)
+        return 0;
+    return min32(end - self->applied, replica_steps_at_once(config->replica));
+}
+
+static void start_series(struct all_reduce *self, uint32_t count)
+{
+    struct exchange *exchange = &self->exchange;
+    const double batch = schedule_gradient_max(&exchange->run->schedule);
+
+    exchange->outcome.step = exchange->config.step + self->applied;
+    self->work =
+        (struct replica_work){.step = exchange->outcome.step,
+                              .hash = self->applied > exchange->committed ? &self->hash : NULL};
+    self->series_count = count;
+    self->state = STEP_IN_SERIES;
+    exchange_add_task(exchange, (struct exchange_task){EXCHANGE_TASK_GRADIENT, 0, count * batch});
+}
+
+static void start_next(struct all_reduce *self)
+{
+    const uint32_t count = steps_of_series(self);
+
+    self->has_step_left = false;
+    if (count > 0)
+        start_series(self, count);
+    else
+        start_step(self);
+}
+
 /* The loss travels with the last bucket. */
 static void contribute(struct all_reduce *self)
 {
@@ -246,7 +291,7 @@ static void advance(struct exchange *exchange)
 
     assert(exchange->outcome.status == EXCHANGE_RUNNING);
     if (self->state == STEP_NEW && !config->follows && exchange->runs_held > self->applied)
-        start_step(self);
+        start_next(self);
     exchange->awaits_samples = self->state == STEP_NEW;
     if (self->state != STEP_REDUCING)
         return;
@@ -275,17 +320,16 @@ static void run(struct exchange *exchange, struct exchange_task task)
             self->hash = replica_hash(replica);
         return;
     }
+    if (self->state == STEP_IN_SERIES) {
+        if (self->work.hash)
+            *self->work.hash = replica_hash(replica);
+        self->series_taken =
+            replica_train(replica, self->work.step, self->series_count, self->series);
+        return;
+    }
     for (uint32_t i = 0; i < self->task_buckets && self->err == 0; i++)
         if (replica_compute(replica, &self->work, task.bucket + i, self->sums) < 0)
             self->err = COLLECTIVE_ENOMEM;
-}
-
-/* A step that tries a different number of threads says nothing about the speed of later ones. */
-static bool is_trial(const struct all_reduce *self)
-{
-    const struct thread_tuner *tuner = exchange_tuner(&self->exchange);
-
-    return tuner->current != tuner->chosen;
 }
 
 static void time_leaves(struct all_reduce *self)
@@ -296,11 +340,11 @@ static void time_leaves(struct all_reduce *self)
     const bool is_short =
         self->at.slice.count != schedule_step(&exchange->run->schedule, 0).slice.count;
 
-    if (leaves == 0 || is_short || is_trial(self))
+    if (leaves == 0 || is_short || exchange_pace(exchange).is_trial)
         return;
-    if (self->timed_threads != exchange_tuner(exchange)->chosen)
+    if (self->timed_threads != exchange_pace(exchange).threads)
         self->leaf.count = 0;
-    self->timed_threads = exchange_tuner(exchange)->chosen;
+    self->timed_threads = exchange_pace(exchange).threads;
     timing_add(&self->leaf, self->busy_ns / ((leaves + lanes - 1) / lanes));
 }
 
@@ -356,14 +400,56 @@ static void on_updated(struct all_reduce *self)
         commit(self);
 }
 
+/* The optimizer's time is part of the leaves' time. */
+static void time_series(struct all_reduce *self, uint64_t busy_ns)
+{
+    const struct exchange *exchange = &self->exchange;
+    const uint64_t passes =
+        ceil_div(schedule_leaves_max(&exchange->run->schedule), exchange_lanes(exchange));
+
+    self->timed_threads = exchange_pace(exchange).threads;
+    timing_add(&self->leaf, busy_ns / self->series_taken / passes);
+    timing_add(&self->update, 0);
+    timing_add(&self->wait, 0);
+}
+
+static void on_series_done(struct all_reduce *self, uint64_t busy_ns)
+{
+    struct exchange *exchange = &self->exchange;
+
+    if (self->work.hash)
+        commit(self);
+    self->state = STEP_NEW;
+    self->has_step_left = self->series_taken < self->series_count;
+    if (self->series_taken == 0)
+        return;
+    for (uint32_t i = 0; i < self->series_taken; i++) {
+        const struct schedule_step at =
+            schedule_step(&exchange->run->schedule, self->work.step + i);
+
+        exchange->reports[self->applied++] = (struct step_report){
+            .loss = self->series[i].loss / (double)at.slice.count,
+            .taken_ns = (exchange->now_ns - self->started_ns) / self->series_taken};
+        self->hash = self->series[i].hash;
+        self->leaves += at.leaves;
+        commit(self);
+    }
+    self->started_ns = exchange->now_ns;
+    time_series(self, busy_ns);
+}
+
 static void on_done(struct exchange *exchange, struct exchange_task task, uint64_t busy_ns)
 {
     struct all_reduce *self = (struct all_reduce *)exchange;
 
     if (task.kind == EXCHANGE_TASK_UPDATE) {
-        if (!is_trial(self))
+        if (!exchange_pace(exchange).is_trial)
             timing_add(&self->update, busy_ns);
         on_updated(self);
+        return;
+    }
+    if (self->state == STEP_IN_SERIES) {
+        on_series_done(self, busy_ns);
         return;
     }
     assert(self->state == STEP_REDUCING);

@@ -8,7 +8,7 @@
 
 static inline const struct schedule *exchange_schedule(const struct exchange_config *config)
 {
-    return &leaves_config(replica_leaves(config->replica))->schedule;
+    return &replica_settings(config->replica)->schedule;
 }
 
 static inline struct span exchange_share(const struct exchange_config *config)
@@ -19,15 +19,15 @@ static inline struct span exchange_share(const struct exchange_config *config)
 }
 
 /* The tasks change it, so read it only while none is in progress. */
-static inline const struct thread_tuner *exchange_tuner(const struct exchange *exchange)
+static inline struct replica_pace exchange_pace(const struct exchange *exchange)
 {
-    return &replica_threads(exchange->config.replica)->tuner;
+    return replica_pace(exchange->config.replica);
 }
 
 /* How many leaves a rank computes at once.  All threads work on one virtual worker. */
 static inline uint32_t exchange_lanes(const struct exchange *exchange)
 {
-    return exchange->run->schedule.workers > 0 ? 1 : exchange_tuner(exchange)->chosen;
+    return exchange->run->schedule.workers > 0 ? 1 : exchange_pace(exchange).threads;
 }
 
 static inline void exchange_add_task(struct exchange *exchange, struct exchange_task task)

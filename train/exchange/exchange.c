@@ -31,7 +31,7 @@ struct exchange *exchange_open(const struct exchange_config *config, uint64_t no
         return NULL;
     exchange->type = type;
     exchange->config = *config;
-    exchange->run = leaves_config(replica_leaves(config->replica));
+    exchange->run = replica_settings(config->replica);
     exchange->now_ns = now_ns;
     exchange->awaits_samples = true;
     exchange->awaits_total = config->follows;

@@ -91,7 +91,6 @@ bool segment_prepare(struct segment *segment)
     const struct leaves_config *run = segment->exchange.run;
     const size_t parameters = nn_model_parameters(run->model);
 
-    segment->leaves = replica_leaves(config->replica);
     segment->parameters = parameters;
     segment->layout = strategy_worker_layout(&config->settings, config->mode.workers, parameters,
                                              nn_optim_vectors(&run->optim));
@@ -105,7 +104,7 @@ bool segment_prepare(struct segment *segment)
     choose_encodings(segment);
     if (!segment_is_running(segment))
         return false;
-    memcpy(segment->state, replica_state(config->replica), segment->state_floats * sizeof(float));
+    replica_fetch(config->replica, (struct vector_range){0, segment->state_floats}, segment->state);
     for (uint32_t i = 0; i < config->count; i++)
         segment->exchange.reports[i].note =
             (struct step_note){.mode = config->mode, .continues = i > 0};
@@ -170,7 +169,7 @@ double segment_gradient(struct segment *segment, uint32_t worker, struct leaves_
     struct leaves_sum sum = {.finite = true};
 
     work.epoch = segment->epoch;
-    const int err = leaves_gradient(segment->leaves, work, out, &sum);
+    const int err = replica_batch_gradient(segment->config->replica, work, out, &sum);
 
     segment_on_computed(segment, worker, work.batch.count, err, &sum);
     return sum.loss;

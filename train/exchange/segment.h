@@ -50,7 +50,6 @@ struct segment {
     size_t state_floats;
     struct worker_set workers;
 
-    struct leaves *leaves;
     size_t parameters;
     struct worker_layout layout;
     uint32_t epoch;

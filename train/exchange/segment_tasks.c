@@ -69,7 +69,7 @@ static void commit(struct segment *segment)
     const struct exchange_config *config = segment->config;
 
     assert(segment->ready == 0);
-    memcpy(replica_state(config->replica), segment->state, segment->state_floats * sizeof(float));
+    replica_store(config->replica, (struct vector_range){0, segment->state_floats}, segment->state);
     free(config->workers->floats);
     *config->workers = segment->workers;
     segment->workers.floats = NULL;
@@ -162,7 +162,7 @@ void segment_measure(struct exchange *exchange, struct status *status)
     if (exchange->committed == 0)
         return;
     status->leaf_ns = steps > 0 ? (uint64_t)((double)segment->compute_ns / steps / passes) : 0;
-    status->threads = exchange_tuner(exchange)->chosen;
+    status->threads = exchange_pace(exchange).threads;
     status->apply_ns = tasks->messages_ns / exchanges + 1;
     status->wait_ns =
         (tasks->exchanges > 0 ? tasks->fastest_exchange_ns : tasks->wait_ns / exchanges) + 1;

@@ -2,25 +2,29 @@
 /*
  * nn-bench: Gradwire's side of tools/bench/nn/run.
  *
- *   nn-bench train CONFIG THREADS
- *   nn-bench tune CONFIG THREADS     trains as a node without --threads does on so many CPUs
+ *   nn-bench [--device DEVICE] train CONFIG THREADS
+ *   nn-bench [--device DEVICE] tune CONFIG THREADS   trains as a node without --threads does
  *   nn-bench infer CONFIG THREADS VALUES
  *
  * For each number on its input, it takes so many steps or makes so many calls, and answers with a
- * line of JSON.  That has their "seconds", and either the steps' mean "loss" and the resulting
- * "weights_xxh3", or the first sample's "outputs".  The caller can thus alternate between programs
- * that stay warm.
+ * line of JSON.  That has their "seconds", and either the steps' mean "loss", the resulting
+ * "weights_xxh3" and the "device" in use, or the first sample's "outputs".  The caller can thus
+ * alternate between programs that stay warm.
  *
- * A step is that of a node without peers.  VALUES is a file of float32: the model's tensors in
- * their order, and then train.batch samples, which each call computes.
+ * A step is that of a node without peers, with its hash.  The device is the CPU unless one is
+ * given. VALUES is a file of float32: the model's tensors in their order, and then train.batch
+ * samples, which each call computes.
  */
+#include <cluster/proto/training.h>
 #include <cluster/threads/thread_pool.h>
 #include <cluster/threads/thread_system.h>
+#include <cluster/util/numbers.h>
 #include <coordinator/job/lifecycle.h>
 #include <coordinator/setup/setup.h>
 #include <nn/internal/inference.h>
 #include <train/replica.h>
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -54,6 +58,7 @@ struct training {
     struct replica *replica;
     uint64_t step;
     uint64_t hash; /* of the weights; a node computes it for every step */
+    struct replica_step results[TRAINING_RUN_MAX];
 };
 
 /* Adds the step's loss and samples to `total`.  false: memory ran out, or the run diverged. */
@@ -81,10 +86,37 @@ static bool take_step(struct training *training, struct leaves_sum *total)
     return true;
 }
 
+/* As the node does: many steps at a time if the replica is faster so. */
+static bool take_steps(struct training *training, uint64_t end, struct leaves_sum *total)
+{
+    while (training->step < end) {
+        const uint32_t most = min32(replica_steps_at_once(training->replica), TRAINING_RUN_MAX);
+        const uint32_t count = (uint32_t)min(end - training->step, most);
+        const uint32_t taken =
+            count > 0 ? replica_train(training->replica, training->step, count, training->results)
+                      : 0;
+
+        for (uint32_t i = 0; i < taken; i++) {
+            total->loss += training->results[i].loss;
+            total->samples +=
+                schedule_step(&training->setup->schedule, training->step++).slice.count;
+        }
+        if ((count == 0 || taken < count) && !take_step(training, total))
+            return false;
+    }
+    return true;
+}
+
+static void print_warnings(struct replica *replica)
+{
+    for (const struct device_notice *notice; (notice = replica_next_notice(replica));)
+        if (notice->is_warning)
+            fprintf(stderr, "nn-bench: warning: %s\n", notice->text);
+}
+
 static int answer_steps(struct training *training)
 {
     const uint64_t steps = schedule_steps(&training->setup->schedule);
-    char hash[17];
 
     for (uint64_t count; (count = next_request()) > 0;) {
         struct leaves_sum total = {0};
@@ -92,30 +124,34 @@ static int answer_steps(struct training *training)
 
         if (count > steps - training->step)
             return fail("the run has fewer steps than were requested; raise train.epochs");
-        for (uint64_t i = 0; i < count; i++) {
-            if (!take_step(training, &total))
-                return fail("a step ran out of memory, or gave values that are not finite");
-        }
+        if (!take_steps(training, training->step + count, &total))
+            return fail("a step ran out of memory, or gave values that are not finite");
         const double seconds = now_s() - start_s;
-        nn_weights_hash(replica_state(training->replica),
-                        nn_model_parameters(training->setup->model), hash);
-        printf("{\"seconds\": %.9f, \"loss\": %.9g, \"weights_xxh3\": \"%s\"}\n", seconds,
-               total.loss / (double)total.samples, hash);
+        const struct device_report report = replica_report(training->replica);
+
+        print_warnings(training->replica);
+        printf("{\"seconds\": %.9f, \"loss\": %.9g, \"weights_xxh3\": \"%016" PRIx64
+               "\", \"device\": \"%s\"}\n",
+               seconds, total.loss / (double)total.samples, replica_hash(training->replica),
+               report.name[0] ? report.name : "cpu");
     }
     return 0;
 }
 
-static int run_train(const struct setup *setup, uint32_t threads, bool tunes)
+static int run_train(const struct setup *setup, uint32_t threads, bool tunes,
+                     struct device_choice device)
 {
     const struct replica_config config = {.leaves = {.model = setup->model,
                                                      .train = setup->train,
                                                      .schedule = setup->schedule,
                                                      .normalize = setup->normalize,
                                                      .augment = setup->config.data.augment,
+                                                     .optim = setup->optim,
                                                      .seed = setup->config.train.seed,
                                                      .threads = threads,
                                                      .tunes_threads = tunes},
-                                          .update = setup->optim};
+                                          .update = setup->optim,
+                                          .device = device};
     struct training training = {.setup = setup};
     struct nn_error error = {.text = ""};
 
@@ -123,8 +159,9 @@ static int run_train(const struct setup *setup, uint32_t threads, bool tunes)
         return fail("train.strategy must be sync");
     if (replica_open(&training.replica, &config, &error) < 0)
         return fail(error.text);
-    nn_model_init(setup->model, config.leaves.seed, replica_state(training.replica));
-    const int code = answer_steps(&training);
+    replica_init_weights(training.replica);
+    const int code = replica_open_device(training.replica, &error) < 0 ? fail(error.text)
+                                                                       : answer_steps(&training);
     replica_free(training.replica);
     return code;
 }
@@ -232,13 +269,26 @@ static int run_infer(const struct setup *setup, uint32_t threads, const char *pa
 int main(int argc, char **argv)
 {
     static struct setup setup;
+    const bool has_device = argc > 2 && strcmp(argv[1], "--device") == 0;
+    struct device_choice device = {.kind = DEVICE_CPU};
+    struct nn_error error;
+
+    if (has_device) {
+        if (device_choice_parse(&device, argv[2], &error) < 0) {
+            fail(error.text);
+            return EXIT_USAGE;
+        }
+        argc -= 2;
+        argv += 2;
+    }
     const bool tunes = argc == 4 && strcmp(argv[1], "tune") == 0;
     const bool trains = tunes || (argc == 4 && strcmp(argv[1], "train") == 0);
-    const bool infers = argc == 5 && strcmp(argv[1], "infer") == 0;
+    const bool infers = !has_device && argc == 5 && strcmp(argv[1], "infer") == 0;
     const long threads = trains || infers ? strtol(argv[3], NULL, 10) : 0;
 
     if (threads < 1 || threads > THREADS_MAX) {
-        fputs("usage: nn-bench train|tune CONFIG THREADS, or infer CONFIG THREADS VALUES\n",
+        fputs("usage: nn-bench [--device DEVICE] train|tune CONFIG THREADS, or "
+              "infer CONFIG THREADS VALUES\n",
               stderr);
         return EXIT_USAGE;
     }
@@ -247,7 +297,7 @@ int main(int argc, char **argv)
     if (code != 0)
         fail(setup.why);
     else if (trains)
-        code = run_train(&setup, (uint32_t)threads, tunes);
+        code = run_train(&setup, (uint32_t)threads, tunes, device);
     else
         code = run_infer(&setup, (uint32_t)threads, argv[4]);
     setup_close(&setup);
