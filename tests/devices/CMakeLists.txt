@@ -1,3 +1,33 @@
 # SPDX-License-Identifier: MIT
 #
 # Training with a device: the replica, the node, and whole runs.
+
+foreach(module replica faults auto)
+  gradwire_test(NAME test_device_${module} SOURCES test_device_${module}.c course.c ../train/problem.c
+    LIBS train LABELS node)
+  target_compile_definitions(test_device_${module} PRIVATE _GNU_SOURCE)
+endforeach()
+target_link_options(test_device_replica PRIVATE LINKER:--wrap=nn_executor_store,--wrap=nn_executor_train)
+target_link_options(test_device_faults PRIVATE LINKER:--wrap=open)
+target_link_options(test_device_auto PRIVATE
+  LINKER:--wrap=thread_clock_ns,--wrap=leaves_advance,--wrap=opener_start,--wrap=nn_device_count
+  LINKER:--wrap=nn_executor_gradient,--wrap=nn_executor_train,--wrap=nn_executor_prove)
+gradwire_label(threads test_device_auto)
+gradwire_program_test(NAME test_device_faults_all PROGRAM test_device_faults ARGS all LABELS node long
+  TIMEOUT 300)
+gradwire_program_test(NAME test_device_replica_opencl PROGRAM test_device_replica ARGS opencl
+  LABELS node integration TIMEOUT 300)
+gradwire_use_stand_in(test_device_replica)
+gradwire_use_stand_in(test_device_faults test_device_faults_all test_device_auto ONLY)
+
+foreach(case sync strategies replays federation evaluation divergence stop_and_resume cluster
+             lost_card refusals opencl)
+  gradwire_script_test(NAME e2e_device_${case} TIMEOUT 180 LABELS e2e
+    COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/runs.py ${case})
+  if(case MATCHES "lost_card|refusals")
+    gradwire_use_stand_in(e2e_device_${case} ONLY)
+  elseif(NOT case STREQUAL "opencl")
+    gradwire_use_stand_in(e2e_device_${case})
+  endif()
+endforeach()
+gradwire_label(integration e2e_device_cluster e2e_device_opencl)
