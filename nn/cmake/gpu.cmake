@@ -48,12 +48,14 @@ function(nn_compile_ptx source output)
     VERBATIM)
 endfunction()
 
-# Any C compiler can put a file and its headers together, as OpenCL would see them.
+# Any C compiler can put a file and its headers together, as OpenCL would see them.  OpenCL
+# reserves the word "kernel", which convolutions use as a name.
 function(nn_preprocess_for_opencl source output)
   separate_arguments(compiler_arguments UNIX_COMMAND "${CMAKE_C_COMPILER_ARG1}")
   add_custom_command(OUTPUT ${output}
     COMMAND ${CMAKE_C_COMPILER} ${compiler_arguments} -std=c17 -E -P -undef -nostdinc
-      -D__OPENCL_VERSION__=120 -MD -MT ${output} -MF ${output}.d ${source} -o ${output}
+      -D__OPENCL_VERSION__=120 -Dkernel=kernel_ -MD -MT ${output} -MF ${output}.d
+      ${source} -o ${output}
     DEPENDS ${source}
     DEPFILE ${output}.d
     VERBATIM)

@@ -86,6 +86,12 @@ target_link_options(test_driver_refusals PRIVATE LINKER:--wrap=dlopen,--wrap=dls
 
 gradwire_script_test(NAME gpu_embed LABELS checks quick COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/embed)
 
+# The gate has no OpenCL driver, but clang knows the language.
+if(NN_HAS_PTX)
+  gradwire_script_test(NAME gpu_opencl_syntax COMMAND sh -c
+    [["$0" -cl-std=CL1.2 --target=spir64 -fsyntax-only "$1"/*.cl]] ${NN_CLANG} ${nn_BINARY_DIR}/nn-kernels)
+endif()
+
 gradwire_test(NAME test_stand_in SOURCES test_stand_in.c LIBS test_drivers)
 gradwire_use_stand_in(test_stand_in ONLY)
 
