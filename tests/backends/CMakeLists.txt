@@ -23,7 +23,7 @@ add_library(backends STATIC EXCLUDE_FROM_ALL backend_cpu.c backend_device.c back
 backends_options(backends)
 target_link_libraries(backends PRIVATE nn_reference)
 
-add_executable(compare_backends EXCLUDE_FROM_ALL compare_backends.c)
+add_executable(compare_backends compare_backends.c)
 backends_options(compare_backends)
 target_link_libraries(compare_backends PRIVATE backends Threads::Threads)
 set_target_properties(compare_backends PROPERTIES
@@ -31,3 +31,37 @@ set_target_properties(compare_backends PROPERTIES
 
 gradwire_test(NAME test_workloads SOURCES test_workloads.c LIBS backends nn LABELS nn)
 target_compile_definitions(test_workloads PRIVATE GATE_SEEDS=${gate_seeds})
+
+# ---------- the CPU ----------
+
+gradwire_program_test(NAME test_backend_cpu PROGRAM compare_backends ARGS --seeds ${gate_seeds}
+  LABELS nn heavy)
+gradwire_program_test(NAME test_backend_cpu_more PROGRAM compare_backends
+  ARGS --seed ${gate_seeds} --seeds 400 LABELS nn slow long TIMEOUT 120)
+gradwire_program_test(NAME test_backend_cpu_networks PROGRAM compare_backends
+  ARGS --list networks --seeds 5 LABELS nn slow long TIMEOUT 120)
+
+# A level that the CPU lacks runs as its best.
+if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|amd64|AMD64")
+  foreach(isa sse2 avx2)
+    gradwire_program_test(NAME test_backend_${isa} PROGRAM compare_backends ARGS --seeds 14
+      ENVIRONMENT GRADWIRE_ISA=${isa} LABELS nn heavy)
+    gradwire_program_test(NAME test_backend_${isa}_more PROGRAM compare_backends
+      ARGS --seed 14 --seeds 140 ENVIRONMENT GRADWIRE_ISA=${isa} LABELS nn slow long)
+  endforeach()
+endif()
+
+# ---------- GPUs ----------
+
+gradwire_script_test(NAME test_backend_cuda LABELS nn heavy TIMEOUT 120
+  COMMAND tests/backends/compare-cuda $<TARGET_FILE:compare_backends> ${gate_seeds})
+set_property(TEST test_backend_cuda PROPERTY REQUIRED_FILES $<TARGET_FILE:compare_backends>)
+gradwire_use_stand_in(test_backend_cuda)
+
+# test_backend_cpu_networks shows that the CPU has the reference's bits for these.
+gradwire_program_test(NAME test_backend_cuda_networks PROGRAM compare_backends
+  ARGS --device cuda --oracle cpu --list networks --seeds 5 LABELS nn slow long TIMEOUT 120)
+gradwire_use_stand_in(test_backend_cuda_networks ONLY)
+
+gradwire_program_test(NAME test_backend_opencl PROGRAM compare_backends
+  ARGS --device opencl --seeds ${gate_seeds} LABELS nn integration TIMEOUT 300)

@@ -85,6 +85,7 @@ static void note_conv(const struct plan_step *step)
     WANT(winograd_applies(node) && l->pad[0] != 1);
     WANT_EACH(4, winograd_applies(node) && node->out.width % 4 == n);
     WANT(winograd_applies(node) && !winograd_predicts(node));
+    WANT(winograd_applies(node) && !winograd_predicts(node) && !step->trains);
     WANT(winograd_predicts(node));
 }
 

@@ -22,11 +22,12 @@ static_assert((int)MANY_STEPS <= (int)WORKLOAD_STEPS_MAX, "a workload holds them
 
 /* ---------- the model ---------- */
 
-static void tune(struct workload *w, struct random *random)
+static void tune(struct workload *w, struct random *random, uint64_t seed)
 {
     const uint32_t head = nn_model_head(w->model);
     struct nn_tuning tuning = {.weighs_classes = random_one_in(random, 3)};
     const bool freezes = random_one_in(random, 4);
+    const bool trains_only_head = !freezes && seed % 16 == 5;
     const uint32_t trained = random_one_in(random, 2) ? head : model_layer_of(w->model, 0);
     struct nn_error error;
 
@@ -34,6 +35,8 @@ static void tune(struct workload *w, struct random *random)
         if (i != trained && random_one_in(random, 2))
             tuning.frozen[i / 8] |= (uint8_t)(1u << i % 8);
     }
+    for (uint32_t i = 0; trains_only_head && i < head; i++)
+        tuning.frozen[i / 8] |= (uint8_t)(1u << i % 8);
     must(nn_model_tune(&w->model, &tuning, &error));
 }
 
@@ -53,7 +56,7 @@ static void draw_model(struct workload *w, struct random *random,
         fprintf(stderr, "seed %" PRIu64 ": %s: %s\n", options->seed, error.key, error.text);
         abort();
     }
-    tune(w, random);
+    tune(w, random, options->seed);
 }
 
 /* The usual start, but biases, norms and running statistics are not all alike. */
