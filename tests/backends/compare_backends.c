@@ -228,7 +228,7 @@ int main(int argc, char **argv)
                       .device_lock = PTHREAD_MUTEX_INITIALIZER,
                       .output_lock = PTHREAD_MUTEX_INITIALIZER};
     const struct settings *settings = &run.settings;
-    pthread_t threads[THREADS_MAX];
+    pthread_t threads[THREADS_MAX] = {0};
     struct nn_error error;
 
     if (settings->device != DEVICE_CPU &&

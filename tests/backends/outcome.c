@@ -2,6 +2,7 @@
 #include "outcome.h"
 
 #include "must.h"
+#include "nn/src/formulas/scalar.h"
 
 #include <inttypes.h>
 #include <math.h>
@@ -177,9 +178,9 @@ static bool is_same(double a, double b)
 }
 
 /* A comparison of floats would take a denormal for 0. */
-static bool is_same_float(const float *a, const float *b)
+static bool is_same_float(float a, float b)
 {
-    return memcmp(a, b, sizeof *a) == 0 || (isnan(*a) && isnan(*b));
+    return vec_bits(a) == vec_bits(b) || (isnan(a) && isnan(b));
 }
 
 /* The floats are a matrix of `cols` columns. */
@@ -189,7 +190,7 @@ static void compare_floats(struct comparison *c, const char *what, const float *
     size_t first = 0, differing = 0;
 
     for (size_t i = count; i-- > 0;) {
-        if (!is_same_float(&got[i], &expected[i])) {
+        if (!is_same_float(got[i], expected[i])) {
             first = i;
             differing++;
         }

@@ -119,7 +119,7 @@ static void draw_sizes(struct workload *w, struct random *random, enum workload_
         w->config.batch_max -= random_between(random, 0, leaf - 1);
     w->step_count =
         at_most(RANDOM_PICK(random, step_counts), samples_max / w->config.batch_max + 1);
-    if (samples_max / w->config.batch_max >= MANY_STEPS / 2 && random_one_in(random, 3))
+    if (samples_max / w->config.batch_max >= MANY_STEPS / 2.0 && random_one_in(random, 3))
         w->step_count = MANY_STEPS;
 }
 

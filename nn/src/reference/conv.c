@@ -113,6 +113,7 @@ static float weight_gradient(const struct layer_pass *pass, struct tap tap)
     struct lanes lanes = {{0}};
     size_t i = 0;
 
+    assert(row_floats > 0);
     for (at.y = 0; at.y < node->out.height; at.y++) {
         for (at.x = 0; at.x < node->out.width; at.x++) {
             for (at.sample = 0; at.sample < pass->count; at.sample++, i++) {

@@ -146,6 +146,7 @@ static void layer_forward(const struct layer_pass *pass)
 {
     const float *weight = pass->weights + pass->node->at.weight;
 
+    assert(pass->count > 0);
     for (size_t sample = 0; sample < pass->count; sample++)
         normalize_sample(pass, sample, pass->y);
     for (size_t i = 0; i < pass->floats; i++)
