@@ -65,3 +65,7 @@ gradwire_use_stand_in(test_backend_cuda_networks ONLY)
 
 gradwire_program_test(NAME test_backend_opencl PROGRAM compare_backends
   ARGS --device opencl --seeds ${gate_seeds} LABELS nn integration TIMEOUT 300)
+
+gradwire_test(NAME test_device_executor SOURCES test_device_executor.c LIBS backends nn m LABELS nn heavy)
+gradwire_use_stand_in(test_device_executor)
+target_compile_definitions(test_device_executor PRIVATE _POSIX_C_SOURCE=200809L)

@@ -110,7 +110,21 @@ static bool try_training(struct nn_executor *executor, uint32_t steps, uint64_t 
                        limit, needs);
 }
 
-/* Takes as many leaves in a pass as fit. */
+static bool try_forward(struct nn_executor *executor, uint32_t samples, uint64_t limit,
+                        struct needs *needs)
+{
+    const struct nn_dataset *test = executor->config.test;
+    const struct program_shape shape = {.kind = PROGRAM_EVALUATE,
+                                        .samples = samples,
+                                        .leaf = samples,
+                                        .steps = 1,
+                                        .targets = executor_targets(test)};
+
+    executor->forward_max = samples;
+    return try_program(executor, &shape, samples * float_row(executor, test), limit, needs);
+}
+
+/* Takes as many leaves in a pass as fit beside the smallest evaluation. */
 static bool fit_training(struct nn_executor *executor, uint64_t limit, struct needs *needs)
 {
     const struct nn_executor_config *config = &executor->config;
@@ -120,52 +134,45 @@ static bool fit_training(struct nn_executor *executor, uint64_t limit, struct ne
     while (pass_leaves < size_min(leaves, PARTS_MAX))
         pass_leaves *= 2;
     for (; pass_leaves >= 1; pass_leaves /= 2) {
-        executor->resident = resident_of(config, pass_leaves, executor->device->processors);
-        if (config->batch_max == 0)
-            return true;
         const uint32_t steps = steps_at_once(executor, (uint32_t)div_ceil(leaves, pass_leaves));
 
-        if (try_training(executor, steps, limit, needs) ||
+        executor->resident = resident_of(config, pass_leaves, executor->device->processors);
+        *needs = (struct needs){.rows = 0};
+        if (!try_forward(executor, FORWARD_MIN, limit, needs))
+            continue;
+        if (config->batch_max == 0 || try_training(executor, steps, limit, needs) ||
             (steps > 1 && try_training(executor, 1, limit, needs)))
             return true;
     }
     return false;
 }
 
-static bool fit_forward(struct nn_executor *executor, uint64_t limit, struct needs *needs)
+/* Takes as many samples in an evaluation as are useful and fit. */
+static void fit_forward(struct nn_executor *executor, uint64_t limit, struct needs *needs)
 {
     const struct nn_executor_config *config = &executor->config;
-    const uint64_t row = float_row(executor, config->test);
     const uint64_t roomy = size_min(size_max(needs->end, FORWARD_FLOATS) + needs->rows, limit);
     const uint64_t unknown = config->batch_max > 0 ? 0 : FORWARD_MAX;
     const uint64_t wanted = config->test != NULL ? nn_dataset_count(config->test) : unknown;
 
-    for (uint32_t samples = FORWARD_MAX; samples >= FORWARD_MIN; samples /= 2) {
-        const bool is_least = samples == FORWARD_MIN;
-        const struct program_shape shape = {.kind = PROGRAM_EVALUATE,
-                                            .samples = samples,
-                                            .leaf = samples,
-                                            .steps = 1,
-                                            .targets = executor_targets(config->test)};
-
-        if (!is_least && (samples / 2 >= wanted || samples * row > STAGED_FLOATS))
-            continue;
-        executor->forward_max = samples;
-        if (try_program(executor, &shape, samples * row, is_least ? limit : roomy, needs))
-            return true;
+    for (uint32_t samples = FORWARD_MAX; samples > FORWARD_MIN; samples /= 2) {
+        if (samples / 2 < wanted && samples * float_row(executor, config->test) <= STAGED_FLOATS &&
+            try_forward(executor, samples, roomy, needs))
+            return;
     }
-    return false;
+    executor->forward_max = FORWARD_MIN;
 }
 
-/* The programs may use `limit` floats.  Samples stay only within `sample_limit`. */
+/* The programs may use `limit` floats.  Samples stay only within `sample_limit`.  NN_EINVAL: the
+ * model does not fit.  NN_ENOMEM: it does, but the driver has refused needs->end floats. */
 static int allocate(struct nn_executor *executor, uint64_t limit, uint64_t sample_limit,
                     struct needs *needs)
 {
     struct nn_device *device = executor->device;
 
-    *needs = (struct needs){.rows = 0};
-    if (!fit_training(executor, limit, needs) || !fit_forward(executor, limit, needs))
+    if (!fit_training(executor, limit, needs))
         return NN_EINVAL;
+    fit_forward(executor, limit, needs);
     uint64_t end = needs->end;
 
     executor->streamed = region_take(&end, needs->rows);
