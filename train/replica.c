@@ -126,7 +126,7 @@ struct replica_pace replica_pace(const struct replica *replica)
 int replica_open_device(struct replica *replica, struct nn_error *error)
 {
     nn_thread_init();
-    return device_use_open(&replica->backends.use, error);
+    return device_use_open(&replica->backends.use, replica->config.was_device_proved, error);
 }
 
 void replica_close_device(struct replica *replica)

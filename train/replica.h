@@ -34,6 +34,8 @@ struct replica_config {
     bool keeps_best;        /* the state has a vector for the best weights */
     bool is_proximal;       /* its rounds have a proximal term */
     struct device_choice device;
+    bool
+        was_device_proved; /* earlier in this run, so failing to open it is a loss, not a refusal */
 };
 
 /* The threads that are wanted, and the memory of each.  It does not need the data yet. */

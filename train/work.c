@@ -44,3 +44,12 @@ struct leaves_sum leaves_sum_results(const struct nn_result *results, struct spa
     leaves_sum_add(&left, &right);
     return left;
 }
+
+struct slice test_work_slice(const struct leaves_config *config, const struct test_work *work)
+{
+    const uint64_t first = (uint64_t)work->span.first * SCHEDULE_EVAL_LEAF;
+    const struct slice last =
+        schedule_eval_leaf(nn_dataset_count(config->test), work->span.first + work->span.count - 1);
+
+    return (struct slice){first, (uint32_t)(last.position + last.count - first)};
+}

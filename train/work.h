@@ -70,4 +70,7 @@ struct test_work {
     float *outputs;            /* (all test samples, outputs) gets those of the span; may be NULL */
 };
 
+/* Their samples. */
+struct slice test_work_slice(const struct leaves_config *config, const struct test_work *work);
+
 #endif

@@ -398,8 +398,9 @@ int learner_measure(struct learner *learner)
 
 static int open_rounds(struct learner *learner)
 {
-    const struct replica_config config = replica_config_of(learner);
+    struct replica_config config = replica_config_of(learner);
 
+    config.was_device_proved = true; /* by learner_check_device */
     if (!nn_normalize_ok(&config.leaves.normalize))
         return refuse(learner, "data.normalize gives values that are not finite");
     return open_replica(learner, &config);

@@ -7,7 +7,8 @@ foreach(module replica faults auto)
     LIBS train LABELS node)
   target_compile_definitions(test_device_${module} PRIVATE _GNU_SOURCE)
 endforeach()
-target_link_options(test_device_replica PRIVATE LINKER:--wrap=nn_executor_store,--wrap=nn_executor_train)
+target_link_options(test_device_replica PRIVATE
+  LINKER:--wrap=thread_clock_ns,--wrap=nn_executor_store,--wrap=nn_executor_train)
 target_link_options(test_device_faults PRIVATE LINKER:--wrap=open)
 target_link_options(test_device_auto PRIVATE
   LINKER:--wrap=thread_clock_ns,--wrap=leaves_advance,--wrap=opener_start,--wrap=nn_device_count
@@ -20,8 +21,8 @@ gradwire_program_test(NAME test_device_replica_opencl PROGRAM test_device_replic
 gradwire_use_stand_in(test_device_replica)
 gradwire_use_stand_in(test_device_faults test_device_faults_all test_device_auto ONLY)
 
-foreach(case sync strategies replays federation evaluation divergence stop_and_resume cluster
-             lost_card refusals opencl)
+foreach(case sync strategies replays federation federated_regression benchmark evaluation divergence
+             stop_and_resume cluster lost_card refusals opencl)
   gradwire_script_test(NAME e2e_device_${case} TIMEOUT 180 LABELS e2e
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/runs.py ${case})
   if(case MATCHES "lost_card|refusals")

@@ -15,6 +15,7 @@ import federated  # noqa: E402
 from checkpoints import ADAM, check_whole, stop  # noqa: E402
 from gradwire import (  # noqa: E402
     ALL_NODES,
+    BIN,
     ENDLESS,
     Place,
     check,
@@ -117,6 +118,37 @@ def federation() -> None:
         check(IN_USE.search(log) and "instead of" not in log, log)
         for key in ("weights_xxh3", "final_loss", "test_loss", "test_accuracy"):
             check(place.summary("device")[key] == place.summary("cpu")[key], f"{key}: {place.summary('device')}")
+
+
+def federated_regression() -> None:
+    """The proof comes before the site's table is standardized, and so before it has its final samples."""
+    with small(optimizer=ADAM) as place:
+        rows = [f"{i % 7},{federated.WARDS[i % 3]},{i * i % 11}.5" for i in range(40)]
+        (place.path / "site.csv").write_text("\n".join(["dose,ward,outcome", *rows, ""]))
+        model = {"input": [4], "layers": [{"dense": 4}, "relu", {"dense": 1}], "loss": "mse"}
+        federated.configure(
+            place,
+            model,
+            {
+                "train": {"table": "site.csv", "target": "outcome"},
+                "standardize": True,
+                "columns": {"encoding": "basic"},
+            },
+        )
+        for device in ("cpu", "gpu"):
+            federated.federate(place, device, [f"site.csv --device {device}"])
+        log = place.running[-1].log.read_text()
+        check(IN_USE.search(log) and "instead of" not in log, log)
+        check(place.hash("gpu") == place.hash("cpu"), "the weights differ")
+
+
+def benchmark() -> None:
+    with small(optimizer=ADAM) as place:
+        on_cpu(place)
+        command = [BIN / "nn-bench", *GPU, "train", "run.json", "1"]
+        out = subprocess.run(command, input="3\n7\n", cwd=place.path, capture_output=True, text=True, check=True).stdout
+        answer = json.loads(out.splitlines()[-1])
+        check(answer["weights_xxh3"] == place.hash("cpu") and answer["device"].startswith("gpu:"), out)
 
 
 def evaluation() -> None:
@@ -232,6 +264,8 @@ if __name__ == "__main__":
         replays,
         opencl,
         federation,
+        federated_regression,
+        benchmark,
         evaluation,
         divergence,
         stop_and_resume,

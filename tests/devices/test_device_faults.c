@@ -107,6 +107,24 @@ START_TEST(named__a_card_that_cannot_serve_is_refused_with_the_cause)
 }
 END_TEST
 
+START_TEST(named__a_card_that_has_passed_earlier_in_the_run_is_not_refused)
+{
+    struct problem *problem = course_problem(0);
+    struct replica_config config = course_config(problem, "gpu");
+    struct nn_error error;
+
+    config.was_device_proved = true;
+    struct replica *replica = course_open(&config);
+
+    set_number("STAND_IN_BUSY", 1);
+    ck_assert_int_eq(replica_open_device(replica, &error), 0);
+    ck_assert_ptr_nonnull(strstr(course_warning(replica), "busy"));
+    ck_assert_uint_eq(course_run(replica), course_expected(problem));
+    replica_free(replica);
+    problem_close(problem);
+}
+END_TEST
+
 /* Moves the fault through the whole course.  Returns how often it came after the opening. */
 static uint32_t sweep(const char *setting, uint32_t stride, uint32_t workers)
 {
@@ -161,6 +179,7 @@ int main(int argc, char **argv)
     const TTest *const tests[] = {choice__prints_as_it_was_given,
                                   choice__takes_the_working_card_with_the_fewest_users,
                                   named__a_card_that_cannot_serve_is_refused_with_the_cause,
+                                  named__a_card_that_has_passed_earlier_in_the_run_is_not_refused,
                                   named__a_card_that_is_lost_in_steps_changes_no_result,
                                   named__a_card_that_is_lost_in_rounds_changes_no_result,
                                   named__a_card_that_fills_up_is_refused_or_changes_no_result};

@@ -5,12 +5,14 @@
 
 #include <nn/internal/device.h>
 #include <tests/nn/suite.h>
+#include <train/exchange/exchange.h>
 
 #include <string.h>
 
 static const char *device = "gpu";
 static uint32_t stores, calls_to_train;
 
+uint64_t imitated_clock(void) __asm__("__wrap_thread_clock_ns");
 int real_store(struct nn_executor *executor, enum nn_vector vector,
                const float *from) __asm__("__real_nn_executor_store");
 int counted_store(struct nn_executor *executor, enum nn_vector vector,
@@ -19,6 +21,14 @@ int real_train(struct nn_executor *executor, const struct nn_step *steps, size_t
                size_t *finite) __asm__("__real_nn_executor_train");
 int counted_train(struct nn_executor *executor, const struct nn_step *steps, size_t count,
                   size_t *finite) __asm__("__wrap_nn_executor_train");
+
+/* The length of a series must not depend on this machine's speed. */
+uint64_t imitated_clock(void)
+{
+    static uint64_t now_ns;
+
+    return ++now_ns;
+}
 
 int counted_store(struct nn_executor *executor, enum nn_vector vector, const float *from)
 {
@@ -82,6 +92,63 @@ START_TEST(device__a_current_copy_is_not_stored_again)
     course_steps(replica, 3, 6);
     ck_assert_uint_eq(stores, 1 + nn_optim_vectors(&problem->update));
     replica_free(replica);
+    problem_close(problem);
+}
+END_TEST
+
+static bool has_capacity(void *context)
+{
+    return context == NULL;
+}
+
+/* Returns the number of tasks until it waits or ends. */
+static uint32_t run_tasks(struct exchange *exchange)
+{
+    uint32_t tasks = 0;
+
+    while (exchange->outcome.status == EXCHANGE_RUNNING) {
+        exchange->type->advance(exchange);
+        if (exchange->tasks_count == 0)
+            break;
+        ck_assert_uint_eq(exchange->tasks_count, 1);
+        exchange->tasks_count = 0;
+        exchange->type->run(exchange, exchange->tasks[0]);
+        exchange->type->on_done(exchange, exchange->tasks[0], 1);
+        tasks++;
+    }
+    return tasks;
+}
+
+START_TEST(device__a_lone_node_takes_the_steps_whose_samples_it_holds_in_one_task)
+{
+    enum { HELD = 6, STEPS = 16 };
+    struct problem *problem = course_problem(0);
+    struct replica *replica = course_replica(problem, device),
+                   *cpu = course_replica(problem, "cpu");
+    const uint32_t cuts[] = {0, schedule_leaves_max(&problem->schedule)};
+    struct worker_set workers = {.floats = NULL};
+    const struct exchange_config config = {.replica = replica,
+                                           .workers = &workers,
+                                           .count = STEPS,
+                                           .group = {ROUTE_MESH, 0, 1},
+                                           .cuts = cuts,
+                                           .has_capacity = has_capacity};
+    struct exchange *exchange = exchange_open(&config, 0);
+
+    exchange->runs_held = HELD;
+    ck_assert_uint_eq(run_tasks(exchange), 1);
+    ck_assert_uint_eq(exchange->committed, HELD);
+    ck_assert(exchange->awaits_samples);
+    exchange->runs_held = UINT32_MAX;
+    ck_assert_uint_eq(run_tasks(exchange), 1);
+    ck_assert_int_eq(exchange->outcome.status, EXCHANGE_DONE);
+    for (uint32_t step = 0; step < STEPS; step++) {
+        course_steps(cpu, step, step + 1);
+        ck_assert_uint_eq(exchange->reports[step].hash, replica_hash(cpu));
+    }
+    exchange_close(exchange);
+    replica_free(replica);
+    replica_free(cpu);
     problem_close(problem);
 }
 END_TEST
@@ -150,12 +217,14 @@ END_TEST
 
 int main(int argc, char **argv)
 {
-    const TTest *const tests[] = {device__steps_shares_and_evaluations_equal_the_cpus,
-                                  device__rounds_equal_the_cpus,
-                                  device__a_current_copy_is_not_stored_again,
-                                  device__is_rehearsed_with_a_whole_batch,
-                                  device__a_divergence_ends_as_on_the_cpu,
-                                  device__bf16_stays_on_the_cpu_with_one_warning};
+    const TTest *const tests[] = {
+        device__steps_shares_and_evaluations_equal_the_cpus,
+        device__rounds_equal_the_cpus,
+        device__a_current_copy_is_not_stored_again,
+        device__a_lone_node_takes_the_steps_whose_samples_it_holds_in_one_task,
+        device__is_rehearsed_with_a_whole_batch,
+        device__a_divergence_ends_as_on_the_cpu,
+        device__bf16_stays_on_the_cpu_with_one_warning};
 
     if (argc > 1)
         device = argv[1];

@@ -82,12 +82,13 @@ static int train(struct backend *backend, const struct series *series, uint32_t 
 static int evaluate(struct backend *backend, const struct test_work *work)
 {
     struct cpu_backend *cpu = (struct cpu_backend *)backend;
+    const struct slice samples = test_work_slice(leaves_config(cpu->leaves), work);
     const uint64_t started_ns = thread_clock_ns();
 
     leaves_evaluate(cpu->leaves, work);
     const uint64_t busy_ns = thread_clock_ns() - started_ns;
 
-    keep_least(&cpu->speed.test_sample_ns, (double)busy_ns / work->span.count / SCHEDULE_EVAL_LEAF);
+    keep_least(&cpu->speed.test_sample_ns, (double)busy_ns / samples.count);
     cpu->speed.measured_ns += busy_ns;
     return 0;
 }

@@ -138,14 +138,14 @@ static int evaluate(struct backend *backend, const struct test_work *work)
 {
     struct device_backend *device = (struct device_backend *)backend;
     const struct leaves_config *config = &device->config.leaves;
-    const uint64_t first = (uint64_t)work->span.first * SCHEDULE_EVAL_LEAF;
-    const uint64_t count = min((uint64_t)work->span.count * SCHEDULE_EVAL_LEAF,
-                               nn_dataset_count(config->test) - first);
-    float *outputs = work->outputs ? work->outputs + first * nn_model_outputs(config->model) : NULL;
+    const struct slice samples = test_work_slice(config, work);
+    float *outputs =
+        work->outputs ? work->outputs + samples.position * nn_model_outputs(config->model) : NULL;
     int err = store_weights(device, work->weights, work->tag);
 
     if (err == 0)
-        err = nn_executor_evaluate(device->executor, first, count, work->results, outputs);
+        err = nn_executor_evaluate(device->executor, samples.position, samples.count, work->results,
+                                   outputs);
     if (err < 0)
         return err;
     return are_finite(work->results, work->span.count) ? 0 : BACKEND_DECLINED;

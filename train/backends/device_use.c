@@ -2,6 +2,7 @@
 #include <train/backends/device_use.h>
 
 #include <cluster/threads/thread_system.h>
+#include <cluster/util/numbers.h>
 #include <cluster/util/text.h>
 
 #include <assert.h>
@@ -68,7 +69,7 @@ static void give_up_open_device(struct device_use *use, bool is_warning, const c
     give_up(use, is_warning, why);
 }
 
-int device_use_open(struct device_use *use, struct nn_error *error)
+int device_use_open(struct device_use *use, bool was_proved, struct nn_error *error)
 {
     struct chosen_device chosen;
     struct nn_error why;
@@ -81,7 +82,7 @@ int device_use_open(struct device_use *use, struct nn_error *error)
         err = device_backend_open(&use->device, &chosen, &use->config, NULL, &why);
     if (err == 0) {
         take_into_use(use);
-    } else if (err == NN_EINVAL) {
+    } else if (err == NN_EINVAL || was_proved) {
         give_up(use, true, why.text);
     } else {
         *error = (struct nn_error){.key = ""};
@@ -143,7 +144,7 @@ static void review(struct device_use *use, double left_ns)
 static double training_left_ns(const struct device_use *use, uint32_t epoch, uint64_t position)
 {
     const struct schedule *schedule = &use->config.leaves.schedule;
-    const uint32_t epochs_left = schedule->epochs - epoch % schedule->epochs;
+    const uint64_t epochs_left = schedule->epochs - epoch % max(schedule->epochs, 1);
 
     return ((double)epochs_left * (double)schedule->samples - (double)position) *
            use->cpu->sample_ns;
@@ -183,11 +184,12 @@ struct backend *device_use_for_series(struct device_use *use, const struct serie
 /* Evaluation is not measured at opening, so the device always tries it. */
 struct backend *device_use_for_test(struct device_use *use, const struct test_work *work)
 {
-    const double leaf_ns = use->cpu->test_sample_ns * SCHEDULE_EVAL_LEAF;
-    const uint64_t leaves = schedule_eval_leaves(nn_dataset_count(use->config.leaves.test));
+    const double sample_ns = use->cpu->test_sample_ns;
+    const struct slice samples = test_work_slice(&use->config.leaves, work);
+    const uint64_t left = nn_dataset_count(use->config.leaves.test) - samples.position;
 
-    review(use, use->config.trains ? 0 : leaf_ns * (double)(leaves - work->span.first));
-    return choose(use, 0, leaf_ns * work->span.count);
+    review(use, use->config.trains ? 0 : sample_ns * (double)left);
+    return choose(use, 0, sample_ns * samples.count);
 }
 
 bool device_use_finish(struct device_use *use, int status)
