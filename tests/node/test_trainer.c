@@ -391,6 +391,57 @@ START_TEST(trainer__a_request_that_does_not_fit_ends_the_connection)
 }
 END_TEST
 
+/* Appends the STATE messages of the last input to `state`, and returns their number. */
+static uint32_t take_pieces(float *state, size_t *filled, void **user)
+{
+    uint32_t count = 0;
+
+    for (size_t i = 0; i < bench.actions.count; i++) {
+        const struct action *action = &bench.actions.items[i];
+
+        if (action->kind != ACT_SEND || action->head.kind != MSG_STATE)
+            continue;
+        ck_assert_uint_eq(action->head.state.first_float, *filled);
+        memcpy(state + *filled, action->body, action->body_len);
+        *filled += action->body_len / sizeof *state;
+        *user = action->user;
+        count++;
+    }
+    return count;
+}
+
+/* In the second case, HALT ends the transfer. */
+START_TEST(trainer__a_large_state_is_copied_a_window_at_a_time)
+{
+    bench_config.hidden = 65536;
+    open_bench();
+    prepare();
+    bench_config.hidden = 16;
+    const size_t parameters = nn_model_parameters(bench.problem->model);
+    float *weights = nn_floats(2 * parameters); /* and the momentum */
+    struct input released = {.kind = IN_RELEASED, .head.kind = MSG_STATE};
+    size_t filled = 0;
+
+    fetch(0, 0, 2);
+    take_pieces(weights, &filled, &released.user);
+    ck_assert_uint_lt(filled, 2 * parameters);
+    while (_i == 0 && filled < 2 * parameters) {
+        ck_assert_ptr_null(sent(MSG_STATUS));
+        feed(released);
+        ck_assert_uint_eq(take_pieces(weights, &filled, &released.user), 1);
+    }
+    if (_i == 1)
+        request((struct message){.kind = MSG_HALT});
+    const uint64_t hash = await_status().hash;
+
+    ck_assert(_i == 1 || hash == nn_hash64(weights, parameters * sizeof *weights));
+    feed(released);
+    ck_assert_ptr_null(sent(MSG_STATE));
+    nn_floats_free(weights);
+    close_bench();
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("trainer");
@@ -403,6 +454,7 @@ int main(void)
     tcase_add_test(tcase, trainer__a_fetched_state_continues_on_another_node);
     tcase_add_loop_test(tcase, trainer__the_state_survives_a_reconnect_to_the_same_or_a_resumed_run,
                         0, 3);
+    tcase_add_loop_test(tcase, trainer__a_large_state_is_copied_a_window_at_a_time, 0, 2);
     tcase_add_test(tcase, trainer__an_evaluation_for_a_lost_coordinator_is_dropped);
     tcase_add_test(tcase, trainer__B03_the_best_weights_stay);
     tcase_add_test(tcase, trainer__a_follower_reaches_the_weights_and_the_best_weights);
