@@ -194,8 +194,10 @@ static int take_device_memory(struct nn_executor *executor, struct needs *needs)
         size_min(device->memory_len / sizeof(float) / RESERVE_SHARE, RESERVE_FLOATS);
     uint64_t limit =
         size_min(available - size_min(reserve, available), device->allocation_max / sizeof(float));
-    int err = allocate(executor, limit, size_min(limit, available / 2), needs);
+    int err = driver_check(device);
 
+    if (err == 0)
+        err = allocate(executor, limit, size_min(limit, available / 2), needs);
     while (err == NN_ENOMEM) {
         limit = needs->end - needs->end / 4;
         err = allocate(executor, limit, limit, needs);

@@ -6,9 +6,11 @@
 #include "dialect.h"
 
 /* A loop that is unrolled, so that the arrays which it indexes stay in registers. */
+/* NOLINTBEGIN(bugprone-macro-parentheses): `i` is declared */
 #define UNROLLED(i, count)                                                                         \
     UNROLL                                                                                         \
     for (uint32_t i = 0; i < (count); i++)
+/* NOLINTEND(bugprone-macro-parentheses) */
 
 INLINE uint32_t least(uint32_t a, uint32_t b)
 {

@@ -14,7 +14,7 @@ struct flip_job {
     uint32_t count;
     struct divisor line, units, channels, taps_across; /* units and channels of a group */
     uint32_t terms;                                    /* of a line */
-    uint32_t kernel[2], stride[2], last_tap[2];
+    uint32_t taps[2], stride[2], last_tap[2];
 };
 
 /*

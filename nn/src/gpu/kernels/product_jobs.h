@@ -55,11 +55,11 @@ enum { PRODUCT_PART_LEAVES_MAX = 128 };
  * The tiles.  Each has its name, the rows and columns of a thread, the threads down and across, the
  * terms of a stage of its pipeline, the stages, and the blocks that share a multiprocessor.
  */
-#define PRODUCT_8X32(X)    X(8x32, 1, 4, 8, 8, 32, 6, 4)
-#define PRODUCT_8X128(X)   X(8x128, 2, 4, 4, 32, 16, 4, 4)
-#define PRODUCT_32X32(X)   X(32x32, 2, 4, 16, 8, 32, 5, 4)
-#define PRODUCT_64X64(X)   X(64x64, 4, 8, 16, 8, 16, 4, 3)
-#define PRODUCT_128X128(X) X(128x128, 8, 8, 16, 16, 16, 2, 2)
+#define PRODUCT_8X32(X)   X(8x32, 1, 4, 8, 8, 32, 6, 4)
+#define PRODUCT_8X128(X)  X(8x128, 2, 4, 4, 32, 16, 4, 4)
+#define PRODUCT_32X32(X)  X(32x32, 2, 4, 16, 8, 32, 5, 4)
+#define PRODUCT_64X64(X)  X(64x64, 4, 8, 16, 8, 16, 4, 3)
+#define PRODUCT_64X128(X) X(64x128, 8, 8, 8, 16, 16, 3, 3)
 
 /* An operand that lies along the terms has rows this much longer in shared memory, which spreads
  * them over the banks. */

@@ -31,7 +31,7 @@ enum {
     LOADS_MAX = ((ROWS > COLS ? ROWS : COLS) * DEPTH / 4 + THREADS - 1) / THREADS,
     STACK_LEVELS = 6, /* above a pair of leaves, for PRODUCT_PART_LEAVES_MAX */
     /* The pair of leaves doubles a thread's sums. */
-    LEAVES_BLOCKS = OWN_ROWS * OWN_COLS >= 64 ? 1 : BLOCKS
+    LEAVES_BLOCKS = OWN_ROWS * OWN_COLS >= 64 ? BLOCKS - 1 : BLOCKS
 };
 
 #define EACH_SUM                                                                                   \
@@ -39,7 +39,7 @@ enum {
         UNROLLED (j, OWN_COLS)
 
 struct sums {
-    float at[OWN_ROWS][OWN_COLS];
+    float at[OWN_ROWS][OWN_COLS] __attribute__((aligned(16)));
 };
 
 /* One operand as a block sees it.  In shared memory it is (side, LINE) if it lies along the terms,
@@ -178,6 +178,8 @@ INLINE void read_terms(float to[4][OWN_MAX], SHARED const float *tile, const str
 }
 
 struct block {
+    enum product_kind kind;
+    SHARED float *shared;
     struct operand a, x;
     struct corner corner;
 };
@@ -207,40 +209,6 @@ INLINE void add_piece(struct sums *sums, SHARED const float *stage, const struct
     ROLLED
     for (uint32_t term = 0; term < terms; term += 4)
         add_terms(sums, stage, b, term, terms - term);
-}
-
-/* ---------- the tree of leaves ---------- */
-
-/* It works like a binary counter, whose lowest digit is in registers.  `done` counts the leaves
- * before the one in `sums`, which starts again from zero. */
-INLINE void push_leaf(struct sums *sums, struct sums *pair, struct sums stack[STACK_LEVELS],
-                      uint32_t done)
-{
-    if (done % 2 == 0) {
-        EACH_SUM pair->at[i][j] = sums->at[i][j];
-    } else {
-        uint32_t level = 0;
-
-        EACH_SUM sums->at[i][j] += pair->at[i][j];
-        ROLLED
-        for (; (done >> level & 2) != 0; level++)
-            EACH_SUM sums->at[i][j] += stack[level].at[i][j];
-        EACH_SUM stack[level].at[i][j] = sums->at[i][j];
-    }
-    EACH_SUM sums->at[i][j] = 0.0f;
-}
-
-/* Adds all that waits to the last leaf. */
-INLINE void finish_tree(struct sums *sums, const struct sums *pair,
-                        const struct sums stack[STACK_LEVELS], uint32_t done)
-{
-    if (done % 2 == 1)
-        EACH_SUM sums->at[i][j] += pair->at[i][j];
-    ROLLED
-    for (uint32_t level = 0; done >> level > 1; level++) {
-        if ((done >> level & 2) != 0)
-            EACH_SUM sums->at[i][j] += stack[level].at[i][j];
-    }
 }
 
 /* ---------- from the sums to global memory ---------- */
@@ -279,7 +247,7 @@ INLINE uint32_t column_offset(const struct product_job job, const enum product_k
 
 /* As store_gradient4, but with all loads before the first store, so that they overlap. */
 INLINE void store_quads(GLOBAL float *memory, const struct product_job job, const struct block b,
-                        struct sums *sums, const enum product_kind kind)
+                        struct sums *sums)
 {
     uint32_t rows[OWN_ROWS], cols[OWN_COLS / 4];
     float other[4];
@@ -291,7 +259,7 @@ INLINE void store_quads(GLOBAL float *memory, const struct product_job job, cons
     }
     UNROLLED (q, OWN_COLS / 4)
         cols[q] =
-            column_offset(job, kind, least(b.x.first + position_of(b.x, 4 * q), job.cols - 4));
+            column_offset(job, b.kind, least(b.x.first + position_of(b.x, 4 * q), job.cols - 4));
     if (job.y.adds) {
         EACH_SUM
         {
@@ -332,12 +300,15 @@ INLINE void store_floats(GLOBAL float *memory, const struct product_job job, con
 
 /* A warp is 4 x 8 threads in Z order: a wide read takes half the time if neighbours read the same
  * address. */
-INLINE struct block block_of(const struct product_job job, const enum product_kind kind)
+INLINE struct block block_of(const struct product_job job, const enum product_kind kind,
+                             SHARED float *shared)
 {
     const uint32_t lane = THREAD % 32, warp = THREAD / 32;
     const uint32_t col_tile = quotient(BLOCK_X, job.row_tiles);
     const uint32_t batch = kind == PRODUCT_LEAVES ? quotient(BLOCK_Z, job.parts) : BLOCK_Z;
-    struct block b = {.a = {.is_along = kind != PRODUCT_TRANSPOSED,
+    struct block b = {.kind = kind,
+                      .shared = shared,
+                      .a = {.is_along = kind != PRODUCT_TRANSPOSED,
                             .side = ROWS,
                             .own = OWN_ROWS,
                             .threads = DOWN,
@@ -397,15 +368,14 @@ INLINE struct piece next_piece(struct cursor *c, const struct product_job job,
 }
 
 INLINE void load_piece(SHARED float *stage, GLOBAL const float *memory,
-                       const struct product_job job, const struct block b, struct piece piece,
-                       const enum product_kind kind)
+                       const struct product_job job, const struct block b, struct piece piece)
 {
     if (piece.terms > 0) {
-        if (kind == PRODUCT_LEAVES || (b.a.at | b.a.stride) % 4 == 0)
+        if (b.kind == PRODUCT_LEAVES || (b.a.at | b.a.stride) % 4 == 0)
             load_operand(stage, memory, b.a, piece, true);
         else
             load_operand(stage, memory, b.a, piece, false);
-        if (kind == PRODUCT_WINDOW)
+        if (b.kind == PRODUCT_WINDOW)
             load_window(stage + floats_of(b.a), memory, job.window, b.corner, piece);
         else
             load_operand(stage + floats_of(b.a), memory, b.x, piece, true);
@@ -413,47 +383,95 @@ INLINE void load_piece(SHARED float *stage, GLOBAL const float *memory,
     COPIES_COMMIT();
 }
 
-INLINE void multiply(GLOBAL float *memory, SHARED float *shared, const struct product_job job,
-                     const enum product_kind kind)
+/* The stages are a ring in shared memory, and these are offsets in it. */
+struct pipeline {
+    struct cursor loaded;
+    uint32_t full, empty;
+};
+
+INLINE void add_leaf(struct sums *sums, struct pipeline *p, GLOBAL const float *memory,
+                     const struct product_job job, const struct block b, uint32_t terms)
 {
-    const struct block b = block_of(job, kind);
     const uint32_t floats = floats_of(b.a) + floats_of(b.x);
-    struct cursor loaded = first_cursor(job, kind), used = loaded;
-    struct sums sums, pair, stack[STACK_LEVELS];
-    uint32_t done = 0;
+
+    ROLLED
+    for (uint32_t term = 0; term < terms; term += DEPTH) {
+        COPIES_WAIT(STAGES - 2);
+        BARRIER();
+        load_piece(b.shared + p->empty, memory, job, b, next_piece(&p->loaded, job, b.kind));
+        add_piece(sums, b.shared + p->full, b, least(terms - term, DEPTH));
+        p->empty = p->full;
+        p->full = p->full == (STAGES - 1) * floats ? 0 : p->full + floats;
+    }
+}
+
+INLINE struct pipeline start_pipeline(GLOBAL const float *memory, const struct product_job job,
+                                      const struct block b)
+{
+    const uint32_t floats = floats_of(b.a) + floats_of(b.x);
+    struct pipeline p = {first_cursor(job, b.kind), 0, (STAGES - 1) * floats};
 
     ROLLED
     for (uint32_t stage = 0; stage + 1 < STAGES; stage++)
-        load_piece(shared + stage * floats, memory, job, b, next_piece(&loaded, job, kind), kind);
+        load_piece(b.shared + stage * floats, memory, job, b, next_piece(&p.loaded, job, b.kind));
+    return p;
+}
+
+INLINE void multiply(GLOBAL float *memory, SHARED float *shared, const struct product_job job,
+                     const enum product_kind kind)
+{
+    const struct block b = block_of(job, kind, shared);
+    struct pipeline pipeline = start_pipeline(memory, job, b);
+    struct sums sums;
+
     UNROLLED (i, OWN_ROWS) {
         const uint32_t row = least(b.a.first + position_of(b.a, i), job.rows - 1);
-        const bool has_start = kind != PRODUCT_LEAVES && job.start != 0;
-        const float start = has_start ? memory[job.start + BLOCK_Z * job.rows + row] : 0.0f;
+        const float start = job.start != 0 ? memory[job.start + BLOCK_Z * job.rows + row] : 0.0f;
 
         UNROLLED (j, OWN_COLS)
-            sums.at[i][j] = pair.at[i][j] = start;
+            sums.at[i][j] = start;
     }
-    ROLLED
-    for (uint32_t full = 0, empty = (STAGES - 1) * floats; used.term < used.leaf_end;) {
-        const uint32_t leaf = used.leaf;
-
-        COPIES_WAIT(STAGES - 2);
-        BARRIER();
-        load_piece(shared + empty, memory, job, b, next_piece(&loaded, job, kind), kind);
-        add_piece(&sums, shared + full, b, next_piece(&used, job, kind).terms);
-        if (kind == PRODUCT_LEAVES && used.leaf != leaf)
-            push_leaf(&sums, &pair, stack, done++);
-        empty = full;
-        full = full == (STAGES - 1) * floats ? 0 : full + floats;
-    }
-    if (kind == PRODUCT_LEAVES) {
-        finish_tree(&sums, &pair, stack, done);
-        store_floats(memory, job, b, &sums);
-        return;
-    }
+    add_leaf(&sums, &pipeline, memory, job, b, job.terms);
     if (kind != PRODUCT_TRANSPOSED)
         activate_sums(&sums, job.activation);
-    store_quads(memory, job, b, &sums, kind);
+    store_quads(memory, job, b, &sums);
+}
+
+/* The tree works like a binary counter: a leaf takes up the finished subtrees of its own size to
+ * its left.  The last leaf takes up all that are left.  Single leaves wait in registers. */
+INLINE void multiply_leaves(GLOBAL float *memory, SHARED float *shared,
+                            const struct product_job job)
+{
+    const struct block b = block_of(job, PRODUCT_LEAVES, shared);
+    const struct cursor first = first_cursor(job, PRODUCT_LEAVES);
+    struct pipeline pipeline = start_pipeline(memory, job, b);
+    struct sums sums, left, stack[STACK_LEVELS];
+    uint32_t top = 0;
+
+    ROLLED
+    for (uint32_t leaf = first.leaf;; leaf += 2) {
+        const bool is_last = leaf + 2 >= first.leaves_end;
+
+        EACH_SUM sums.at[i][j] = 0.0f;
+        add_leaf(&sums, &pipeline, memory, job, b, samples_of_leaf(job.columns, leaf));
+        if (leaf + 1 < first.leaves_end) {
+            EACH_SUM left.at[i][j] = sums.at[i][j];
+            EACH_SUM sums.at[i][j] = 0.0f;
+            add_leaf(&sums, &pipeline, memory, job, b, samples_of_leaf(job.columns, leaf + 1));
+            EACH_SUM sums.at[i][j] += left.at[i][j];
+        }
+        ROLLED
+        for (uint32_t carry = (leaf - first.leaf) / 2; is_last ? top > 0 : carry % 2 == 1;
+             carry /= 2) {
+            top--;
+            EACH_SUM sums.at[i][j] += stack[top].at[i][j];
+        }
+        if (is_last)
+            break;
+        EACH_SUM stack[top].at[i][j] = sums.at[i][j];
+        top++;
+    }
+    store_floats(memory, job, b, &sums);
 }
 
 #define TILE_KERNELS(name, own_rows, own_cols, down, across, depth, stages, blocks)                \
@@ -471,6 +489,6 @@ INLINE void multiply(GLOBAL float *memory, SHARED float *shared, const struct pr
     }                                                                                              \
     KERNEL(leaves_##name, product_job, THREADS, LEAVES_BLOCKS)                                     \
     {                                                                                              \
-        multiply(memory, shared, job, PRODUCT_LEAVES);                                             \
+        multiply_leaves(memory, shared, job);                                                      \
     }
 TILE(TILE_KERNELS)

@@ -105,7 +105,7 @@ static struct region flip_weights(const struct gpu_pass *pass, const struct phas
                                  .channels = divisor_of(node->in.channels / l->groups),
                                  .taps_across = divisor_of(p->taps[1]),
                                  .terms = p->terms,
-                                 .kernel = {l->kernel[0], l->kernel[1]},
+                                 .taps = {l->kernel[0], l->kernel[1]},
                                  .stride = {l->stride[0], l->stride[1]},
                                  .last_tap = {p->last_tap[0], p->last_tap[1]}};
 

@@ -20,7 +20,7 @@ static const struct tile tiles[] = {{PRODUCT_8X32(SHAPE), 6, 9},
                                     {PRODUCT_8X128(SHAPE), 15, 18},
                                     {PRODUCT_32X32(SHAPE), 14, 16},
                                     {PRODUCT_64X64(SHAPE), 42, 48},
-                                    {PRODUCT_128X128(SHAPE), 152, 170}};
+                                    {PRODUCT_64X128(SHAPE), 77, 90}};
 
 enum {
     TILES = sizeof tiles / sizeof *tiles,

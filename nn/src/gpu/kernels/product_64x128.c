@@ -1,3 +1,3 @@
 /* SPDX-License-Identifier: MIT */
-#define TILE PRODUCT_128X128
+#define TILE PRODUCT_64X128
 #include "product_tile.h"
