@@ -377,6 +377,15 @@ START_TEST(inference__large_layers_keep_their_bits)
 }
 END_TEST
 
+/* It trains by Winograd's algorithm, and so without rounding, but predicts directly. */
+START_TEST(inference__bf16_keeps_the_bits_of_a_small_convolution_in_a_whole_batch)
+{
+    check_model(open_model("{\"input\":[16,10,10],\"math\":\"bf16\",\"loss\":\"mse\",\"layers\":["
+                           "{\"conv\":16,\"kernel\":3,\"pad\":1},{\"dense\":4}]}"),
+                &(struct trial){.seed = 1, .count = 64});
+}
+END_TEST
+
 START_TEST(inference__every_layer_of_one_image_is_shared_by_the_threads)
 {
     /* Each of two runs has a loop for the input's copy, and one or two for each layer. */
@@ -394,12 +403,14 @@ END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {inference__small_networks_keep_their_bits,
-                                  inference__wide_networks_keep_their_bits,
-                                  inference__fast_math_keeps_its_bits,
-                                  inference__large_layers_keep_their_bits,
-                                  inference__padding_is_multiplied_in_a_batch_of_any_size,
-                                  inference__every_layer_of_one_image_is_shared_by_the_threads};
+    const TTest *const tests[] = {
+        inference__small_networks_keep_their_bits,
+        inference__wide_networks_keep_their_bits,
+        inference__fast_math_keeps_its_bits,
+        inference__large_layers_keep_their_bits,
+        inference__padding_is_multiplied_in_a_batch_of_any_size,
+        inference__bf16_keeps_the_bits_of_a_small_convolution_in_a_whole_batch,
+        inference__every_layer_of_one_image_is_shared_by_the_threads};
 
     return RUN_SUITE("packed_inference", tests);
 }

@@ -245,6 +245,7 @@ static struct op_pass part_of(const struct op_pass *pass, uint32_t first, uint32
 
     *node = *whole;
     node->fast_math = false; /* a lone group might look as if Winograd's algorithm applied */
+    node->bf16_math = rounded_applies(whole); /* as when its memory was sized */
     node->layer.groups = (uint32_t)size_min(groups - first, most);
     node->in.channels = whole->in.channels / groups * node->layer.groups;
     node->out.channels = node->layer.units = whole->layer.units / groups * node->layer.groups;
