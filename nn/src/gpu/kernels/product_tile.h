@@ -53,13 +53,17 @@ struct operand {
     uint32_t first, count; /* the tile's first row or column, and how many the matrix has */
 };
 
-/* Where a thread's k-th row or column lies in the tile.  Both ways keep the reads of a warp in
- * different banks. */
+/* From a thread's first row or column to its k-th.  Both ways keep the reads of a warp in different
+ * banks. */
+INLINE uint32_t distance_of(const struct operand o, uint32_t k)
+{
+    return o.is_along ? k * o.threads : k / 4 * o.threads * 4 + k % 4;
+}
+
+/* Where that row or column lies in the tile. */
 INLINE uint32_t position_of(const struct operand o, uint32_t k)
 {
-    if (o.is_along)
-        return o.thread + k * o.threads;
-    return o.own < 4 ? o.thread * o.own + k : (o.thread + k / 4 * o.threads) * 4 + k % 4;
+    return o.thread * (o.is_along ? 1 : least(o.own, 4)) + distance_of(o, k);
 }
 
 INLINE uint32_t floats_of(const struct operand o)
@@ -155,19 +159,22 @@ INLINE void load_window(SHARED float *tile, GLOBAL const float *memory, const st
 INLINE void read_terms(float to[4][OWN_MAX], SHARED const float *tile, const struct operand o,
                        uint32_t term)
 {
+    SHARED const float *first =
+        tile + (o.is_along ? position_of(o, 0) * LINE + term : term * o.side + position_of(o, 0));
+
     UNROLLED (k, OWN_MAX) {
         float quad[4];
 
         if (k >= o.own)
             continue;
         if (o.is_along) {
-            load4_shared(quad, tile + position_of(o, k) * LINE + term);
+            load4_shared(quad, first + distance_of(o, k) * LINE);
             UNROLLED (t, 4)
                 to[t][k] = quad[t];
             continue;
         }
         UNROLLED (t, 4) {
-            SHARED const float *from = tile + (term + t) * o.side + position_of(o, k);
+            SHARED const float *from = first + (t * o.side + distance_of(o, k));
 
             if (o.own < 4)
                 to[t][k] = *from;
@@ -461,8 +468,8 @@ INLINE void multiply_leaves(GLOBAL float *memory, SHARED float *shared,
             EACH_SUM sums.at[i][j] += left.at[i][j];
         }
         ROLLED
-        for (uint32_t carry = (leaf - first.leaf) / 2; is_last ? top > 0 : carry % 2 == 1;
-             carry /= 2) {
+        for (uint32_t carry = (leaf & (job.part_leaves - 1)) / 2;
+             is_last ? top > 0 : carry % 2 == 1; carry /= 2) {
             top--;
             EACH_SUM sums.at[i][j] += stack[top].at[i][j];
         }
