@@ -124,8 +124,8 @@ add_library(coordinator_run STATIC start_node_script.c
   setup/rarity.c setup/table_parts.c setup/tuning.c setup/untrained.c
   run/ending.c run/result.c run/resume.c run/session.c run/training.c
   serve/dispatch_budget.c serve/dispatch_loop.c inference/dataset_outputs.c inference/prediction.c
-  inference/loaded_model.c inference/prediction_array.c inference/probabilities.c
-  run/advice.c run/auto_switch.c run/closing.c run/safeguards.c
+  inference/loaded_model.c inference/prediction_array.c inference/prediction_device.c inference/probabilities.c
+  run/advice.c run/auto_switch.c run/cards.c run/closing.c run/safeguards.c
   matmul/advice.c matmul/failure.c matmul/input_file.c matmul/journal_writer.c matmul/matmul.c matmul/operands.c
   matmul/earlier_work.c matmul/input_hasher.c matmul/match_files.c matmul/match_formats.c matmul/output_file.c
   matmul/journal_migration.c matmul/tile_migration.c matmul/work_hash.c

@@ -33,6 +33,29 @@ static bool takes_shared(const struct args *args, const char *option)
     return command_shares(args->job, option) && config_choice(args->command->withheld, option) < 0;
 }
 
+static int take_standalone(void *context, const char *name, const char *value,
+                           char why[OPTIONS_WHY_MAX])
+{
+    struct args *args = context;
+    const struct option count = {name, .number = &args->standalone, .max = STANDALONE_MAX};
+
+    args->may_use_all_cards = strcmp(value, "auto") == 0 && takes_shared(args, "--device");
+    return options_number(&count, args->may_use_all_cards ? "0" : value, why);
+}
+
+static int take_device(void *context, const char *name, const char *value,
+                       char why[OPTIONS_WHY_MAX])
+{
+    struct args *args = context;
+    struct nn_error error;
+
+    (void)name;
+    args->device_text = value;
+    if (device_choice_parse(&args->device, value, &error) < 0)
+        return options_fail(program, "--device: ", error.text, why);
+    return 0;
+}
+
 /* Sets *unknown as in struct options. */
 static enum command_request read_options(struct args *args, char *const *words,
                                          const char **unknown, char why[COMMAND_WHY_MAX])
@@ -50,11 +73,12 @@ static enum command_request read_options(struct args *args, char *const *words,
         {"--pool", .text = &args->pool},
         {"--nodes", .number = &args->nodes, .min = 1, .max = COORD_NODES_MAX,
          .given = &args->has_nodes},
-        {"--standalone", .number = &args->standalone, .max = STANDALONE_MAX, .given = &standalone},
+        {"--standalone", .take = take_standalone, .given = &standalone},
         {"--hosts", .text = &args->hosts, .count = &hosts_count, .max = 1},
         {"--hostfile", .text = &args->hostfile, .count = &hostfile_count, .max = 1},
         {"--remote-node", .text = &args->remote_node},
         {"--threads", .number = &args->threads, .min = 1, .max = ARGS_THREADS_MAX},
+        {"--device", .take = take_device},
         {"--token-file", .text = &args->token_file},
         {"--plain", .given = &args->is_plain},
         {"--impair", .text = &args->impair},
@@ -75,6 +99,7 @@ static enum command_request read_options(struct args *args, char *const *words,
     /* Up to two operands are checked later, so that a --help after them still works. */
     struct options options = {.program = program,
                               .tables = {shared, command->options},
+                              .context = args,
                               .operands = args->operands,
                               .operands_max =
                                   command->operands.max > 2 ? command->operands.max : 2};
@@ -151,6 +176,11 @@ static int check(const struct args *args, char why[COMMAND_WHY_MAX])
                                ": --standalone 0 does not use the network", why);
     if (args->is_plain && args->token_file)
         return command_misused("--plain", " cannot be used with --token-file or --pool", why);
+    const bool starts_nodes = args_own_nodes(args) || args->pool || args->job;
+
+    if (args->device_text && command->runs_job && !starts_nodes)
+        return command_misused("--device needs --standalone or --hosts",
+                               "; a node that you start yourself takes its own --device", why);
     return check_hosts(args, why);
 }
 
@@ -200,6 +230,7 @@ enum command_request command_read(struct args *args, const struct command *const
     char text[OPTIONS_WHY_MAX], option[OPTIONS_NAME_MAX];
 
     *args = (struct args){.program = argv[0]};
+    take_device(args, "--device", NULL, why); /* the default */
     if (name && config_choice("--help -h help", name) >= 0)
         return COMMAND_HELP;
     if (name && strcmp(name, "--version") == 0)

@@ -52,7 +52,7 @@ static int exec_node(const char *program, const struct args *args, const struct 
 {
     const uint32_t cpus = launcher->cpus < ARGS_THREADS_MAX ? launcher->cpus : ARGS_THREADS_MAX;
     char join[LOOKUP_TEXT_MAX], name[WORD_MAX], threads[WORD_MAX], wait[WORD_MAX];
-    const char *extra[6] = {NULL}, **next = extra;
+    const char *extra[8] = {NULL}, **next = extra;
 
     launcher_format_addresses(launcher, join);
     text_format(name, sizeof name, "rank%u", launcher->rank);
@@ -71,6 +71,10 @@ static int exec_node(const char *program, const struct args *args, const struct 
     } else {
         setenv(MACHINE_CPU_SHARE, threads, 1);
     }
+    if (args->device_text) {
+        *next++ = "--device";
+        *next++ = args->device_text;
+    }
     if (is_loopback(launcher)) {
         *next++ = "--bind";
         *next++ = launcher->hosts[0];
@@ -82,7 +86,8 @@ static int exec_node(const char *program, const struct args *args, const struct 
         *next = "--plain";
     }
     execl(program, "gradwire-node", "--join", join, "--launched", "--name", name, "--wait", wait,
-          extra[0], extra[1], extra[2], extra[3], extra[4], extra[5], (char *)NULL);
+          extra[0], extra[1], extra[2], extra[3], extra[4], extra[5], extra[6], extra[7],
+          (char *)NULL);
     return cannot_start(program);
 }
 
@@ -115,10 +120,11 @@ static void say_how_to_resume(const struct args *args)
     puts(line);
 }
 
-static int lead(const struct args *typed, const struct launcher *launcher)
+static int lead(const struct args *typed, const struct launcher *launcher, struct standalone *node)
 {
     char dir[PATH_MAX], listen[WORD_MAX], why[COMMAND_WHY_MAX] = "";
-    struct launch launch = {.restarts_alone = launcher->restarts_alone};
+    struct launch launch = {.restarts_alone = launcher->restarts_alone,
+                            .own_node = device_choice_is_named(typed->device) ? node : NULL};
     struct args args = *typed;
 
     /* Not the host's name, which often resolves to 127.0.1.1 on the host itself. */
@@ -147,7 +153,11 @@ static int lead(const struct args *typed, const struct launcher *launcher)
     if (code == EXIT_STOPPED && trains(&args) && !args.json)
         say_how_to_resume(&args);
     fflush(stdout);
-    if (!launch.has_listened && !will_return)
+    if (launch.own_node && !launch.has_listened) { /* it may have been refused too */
+        standalone_end(node);
+        args.nodes--;
+    }
+    if (!launch.has_listened && !will_return && args.nodes > 0)
         dismiss_nodes(&args, DISMISS_WAIT_S);
     return code;
 }
@@ -170,7 +180,7 @@ static int run(struct args *args, char why[COMMAND_WHY_MAX])
     node.pids[0] = fork_node(program, args, &launcher);
     if (node.pids[0] < 0)
         return cannot_start(program);
-    code = lead(args, &launcher);
+    code = lead(args, &launcher, &node);
     standalone_end(&node);
     return code;
 }
@@ -198,7 +208,7 @@ const struct command launch_command = {
                "                       of srun, mpirun, torchrun or an indexed Kubernetes Job;\n"
                "                       launch RUN.json is short for launch train RUN.json\n",
     .operands = {1, 1, "RUN.json"},
-    .shared = "--set --threads --token-file --plain --json --out --wait",
+    .shared = "--set --threads --device --token-file --plain --json --out --wait",
     .jobs = "train matmul nearest serve",
     .withheld = "--listen --tcp --nodes --standalone --hosts --hostfile --remote-node --pool "
                 "--port-fd --ready-fd --replay",

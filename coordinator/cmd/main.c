@@ -27,7 +27,9 @@ static const char help_cluster[] =
     "                       and IPv6 addresses)\n"
     "  --tcp                also listen on that TCP port, for nodes with --tcp\n"
     "  --nodes N            wait for N nodes, 1 to 1024 (overrides cluster.nodes)\n"
-    "  --standalone N       start N local nodes; 0 computes in this process\n"
+    "  --standalone N       start N local nodes; 0 computes in this process.  train\n"
+    "                       and resume also take auto: as 0, but with a node for each\n"
+    "                       card if --device uses several\n"
     "  --hosts A,B,C        start a node on each of these machines with ssh, for this\n"
     "                       job only, with a new key and by default on a free port\n"
     "  --hostfile FILE      the same for a file with a host on each line, as for MPI\n"
@@ -43,6 +45,11 @@ static const char help_cluster[] =
     "  --trace FILE         write transport events as JSON lines\n"
     "  --pcap FILE          write a packet capture for Wireshark\n"
     "                       (both overwrite FILE and have no size limit)\n";
+
+static const char help_device[] =
+    "  --device DEVICE      compute on cpu, gpu, gpu:N, opencl, or with auto on a GPU\n"
+    "                       if that is faster (default: " DEVICE_DEFAULT ").  A job passes it\n"
+    "                       to the nodes that it starts\n";
 
 static const char help_hosting[] =
     "  --port-fd N          share the port of --listen through this inherited\n"
@@ -110,6 +117,7 @@ static void print_help(void)
         fputs((*command)->summary, stdout);
     puts("MODEL is a .safetensors file or a run directory.");
     print_shared("Cluster", "--listen", help_cluster);
+    print_shared("Device", "--device", help_device);
     print_shared("Hosting", "--port-fd", help_hosting);
     print_shared("Pool", "--pool", help_pool);
     print_shared("Configuration", "--set", help_set);

@@ -129,13 +129,13 @@ static int write_table(const struct setup *setup, const float *outputs, float *s
 }
 
 static int predict_as_table(const struct args *args, const struct setup *setup,
-                            const float *weights, struct nn_error *error)
+                            struct prediction_device *device, struct nn_error *error)
 {
     const size_t width = nn_model_outputs(setup->model);
     struct all_outputs all = {nn_floats(nn_dataset_count(setup->test) * width), width};
     float *scores = nn_floats(prediction_width(setup));
     int code = all.values && scores
-                   ? dataset_outputs(setup, weights, args->threads, error, keep_outputs, &all)
+                   ? dataset_outputs(setup, device, args->threads, error, keep_outputs, &all)
                    : lack_memory(error);
 
     if (code == EXIT_DONE)
@@ -146,16 +146,35 @@ static int predict_as_table(const struct args *args, const struct setup *setup,
 }
 
 static int predict_as_array(const struct args *args, const struct setup *setup,
-                            const float *weights, struct nn_error *error)
+                            struct prediction_device *device, struct nn_error *error)
 {
     struct prediction_array array;
 
     if (prediction_array_open(&array, setup, args->out, error) < 0)
         return EXIT_OTHER;
     const int code =
-        dataset_outputs(setup, weights, args->threads, error, prediction_array_write, &array);
+        dataset_outputs(setup, device, args->threads, error, prediction_array_write, &array);
 
     return prediction_array_close(&array, code == EXIT_DONE, error) < 0 ? EXIT_OTHER : code;
+}
+
+static int predict_with(const struct args *args, const struct setup *setup, const float *weights,
+                        struct nn_error *error)
+{
+    const bool is_array = format_of(args->out) == OUTPUT_NPY;
+    struct prediction_device device;
+    char warning[PREDICTION_WARNING_MAX];
+
+    prediction_device_init(&device, args->device, setup->model, weights);
+    int code = prediction_device_require(&device, error);
+
+    if (code == EXIT_DONE)
+        code = is_array ? predict_as_array(args, setup, &device, error)
+                        : predict_as_table(args, setup, &device, error);
+    if (prediction_device_take_warning(&device, warning))
+        fprintf(stderr, "warning: %s\n", warning);
+    prediction_device_fini(&device);
+    return code;
 }
 
 static int predict(const struct args *args, const struct setup *setup, struct nn_error *error)
@@ -163,7 +182,6 @@ static int predict(const struct args *args, const struct setup *setup, struct nn
     const char *input =
         args->out ? datasets_replaced_by(setup, args->out, args->first, args->second) : NULL;
     const uint64_t total = nn_dataset_count(setup->test);
-    const bool is_array = format_of(args->out) == OUTPUT_NPY;
     int code = EXIT_USAGE;
 
     if (input) {
@@ -179,8 +197,7 @@ static int predict(const struct args *args, const struct setup *setup, struct nn
         datasets_print_notes(&setup->notes, false);
         if (error->text[0])
             fprintf(stderr, "warning: %s\n", error->text);
-        code = is_array ? predict_as_array(args, setup, weights, error)
-                        : predict_as_table(args, setup, weights, error);
+        code = predict_with(args, setup, weights, error);
     }
     nn_floats_free(weights);
     if (code == EXIT_DONE && args->out)
@@ -201,6 +218,8 @@ static int run(struct args *args, char why[COMMAND_WHY_MAX])
         text_format(why, COMMAND_WHY_MAX, "%s", error.text);
         return EXIT_USAGE;
     }
+    if (args_check_device(args, why, COMMAND_WHY_MAX) != 0)
+        return EXIT_NOT_STARTED;
     memcpy(sets + 1, args->sets, sizeof args->sets);
     int code = setup_test(&setup, config, sets, args->sets_count + 1, args->first, args->second);
     const char *message = code == 0 ? error.text : setup.why;
@@ -216,7 +235,7 @@ const struct command predict_command = {
     .name = "predict",
     .summary = "  predict DIR DATA     apply a trained run to new data\n",
     .operands = {2, 2, "DIR and DATA"},
-    .shared = "--set --threads -o",
+    .shared = "--set --threads --device -o",
     .help = "predict options:\n"
             "  -o OUT.csv           output file (default: standard output)\n"
             "  -o OUT.npy           the same columns as float32, with a class as its index\n"

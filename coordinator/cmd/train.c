@@ -4,6 +4,7 @@
 
 #include <cluster/util/json_writer.h>
 #include <cluster/util/text.h>
+#include <coordinator/run/cards.h>
 #include <coordinator/run/rerun.h>
 #include <coordinator/run/resume.h>
 #include <coordinator/run/training.h>
@@ -14,6 +15,26 @@
 
 #include <stdio.h>
 #include <unistd.h>
+
+/* Gives an open session of `--standalone auto` its nodes.  0, or an exit code after which the
+ * session is closed. */
+static int use_all_cards(struct rerun *rerun, struct session *session, struct remote_config *config,
+                         struct standalone *nodes)
+{
+    const uint32_t count = cards_count_nodes(session);
+    char why[COMMAND_WHY_MAX];
+
+    if (count == 0)
+        return 0;
+    rerun->args = *session->args;
+    rerun->args.standalone = count;
+    session->args = &rerun->args;
+    int code = standalone_fork(nodes, session->args, why, sizeof why);
+
+    if (code == 0)
+        code = remote_config(config, session->args, why, sizeof why);
+    return code == 0 ? 0 : session_give_up(session, code, why);
+}
 
 /* The dashboard opens first, so that a bad --http leaves the run directory untouched. */
 static int run_session(struct rerun *rerun, struct remote_config *config, struct standalone *nodes,
@@ -28,6 +49,8 @@ static int run_session(struct rerun *rerun, struct remote_config *config, struct
         return code;
     why[0] = '\0'; /* a session prints its own errors */
     code = rerun_open(rerun, &session);
+    if (code == 0)
+        code = use_all_cards(rerun, &session, config, nodes);
     if (code == 0)
         code = session_monitor(&session);
     if (code != 0) {
@@ -51,6 +74,8 @@ static int train(struct rerun *rerun, char why[COMMAND_WHY_MAX])
     command_catch_signals(
         args, "stopping after the current step; press Ctrl-C again to exit without saving");
     int code = standalone_fork(&nodes, args, why, COMMAND_WHY_MAX);
+    if (code == 0)
+        code = args_check_device(args, why, COMMAND_WHY_MAX);
     if (code == 0)
         code = remote_config(&config, args, why, COMMAND_WHY_MAX);
     if (code == 0)
@@ -126,7 +151,7 @@ const struct command train_command = {
     .name = "train",
     .summary = "  train RUN.json       train a model\n",
     .operands = {1, 1, "RUN.json"},
-    .shared = CLUSTER_OPTIONS " " HTTP_OPTIONS " --set --json --out --resume --replay",
+    .shared = CLUSTER_OPTIONS " " HTTP_OPTIONS " --device --set --json --out --resume --replay",
     .help = "train options:\n"
             "  --out DIR            run directory (default runs/NAME-TIME); after a crash,\n"
             "                       the same command continues the run\n"
@@ -141,7 +166,8 @@ const struct command resume_command = {
     .name = "resume",
     .summary = "  resume DIR           resume a run from its newest valid checkpoint\n",
     .operands = {1, 1, "DIR"},
-    .shared = CLUSTER_OPTIONS " " HTTP_OPTIONS " --set --json --out" /* refused with a hint */,
+    .shared =
+        CLUSTER_OPTIONS " " HTTP_OPTIONS " --device --set --json --out" /* refused with a hint */,
     .runs_job = true,
     .run = resume,
 };

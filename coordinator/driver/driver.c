@@ -12,12 +12,14 @@ static const uint64_t second_ns = 1000000000;
 struct lifecycle_config driver_lifecycle(struct remote_config *config,
                                          const struct config_cluster *cluster)
 {
+    const uint32_t own_choice = config->in_process ? 1 : config->card_nodes;
+
     return (struct lifecycle_config){
         .members = {.run_id = config->run_id,
                     .stuck_ns = cluster->stuck_s * second_ns,
                     .silence_ns = cluster->dead_ms * (second_ns / 1000)},
-        .nodes = config->in_process ? 1 : cluster->nodes,
-        .min_nodes = config->in_process ? 1 : cluster->min_nodes,
+        .nodes = own_choice > 0 ? own_choice : cluster->nodes,
+        .min_nodes = own_choice > 0 ? 1 : cluster->min_nodes,
         .wait_ns = cluster->wait_s * second_ns,
         .is_restarted = config->launch && config->launch->restarts_alone,
         .in_process = config->in_process,
@@ -54,9 +56,10 @@ static void run(void *state, void *job)
 
 static void on_event(void *state, const struct event *event, uint64_t now_ns)
 {
-    const struct driver *driver = state;
+    struct driver *driver = state;
 
     (void)now_ns;
+    driver->has_lost_rank |= event->kind == EVENT_LEFT && driver->life->phase <= LIFECYCLE_GATHER;
     driver->on_event(driver->context, event);
 }
 
@@ -87,6 +90,21 @@ static void watch_hosts(const struct driver *driver)
     ssh_nodes_gather(hosts, driver->life);
 }
 
+/* A node whose named device is refused prints the reason, and would be refused again. */
+static void watch_ranks(const struct driver *driver)
+{
+    const struct launch *launch = driver->config->launch;
+    char name[STANDALONE_NAME_MAX], why[ACTION_TEXT_MAX];
+
+    if (!launch || !launch->own_node || driver->life->phase > LIFECYCLE_GATHER)
+        return;
+    const bool is_rank_gone = driver->has_lost_rank && !launch->restarts_alone;
+
+    if (is_rank_gone || standalone_lost(launch->own_node, name, why, sizeof why))
+        lifecycle_fail(driver->life, EXIT_NOT_STARTED,
+                       "a node ended before the run began; see the output of its rank");
+}
+
 static void on_turn(void *state, uint64_t now_ns)
 {
     const struct driver *driver = state;
@@ -96,6 +114,7 @@ static void on_turn(void *state, uint64_t now_ns)
     driver->on_turn(driver->context, now_ns);
     monitor_turn(driver->monitor, driver->life, now_ns);
     watch_hosts(driver);
+    watch_ranks(driver);
     while (standalone_lost(driver->nodes, name, why, sizeof why)) {
         event_format(&event, EVENT_PROCESS, "node=%s ended=\"%s\"", name, why);
         driver->on_event(driver->context, &event);

@@ -12,7 +12,7 @@
 #include <coordinator/launch/remote.h>
 #include <coordinator/launch/standalone.h>
 
-/* The caller fills in everything but `host` and `ticket`; all pointers are borrowed. */
+/* The caller fills in everything before `host`; all pointers are borrowed. */
 struct driver {
     struct lifecycle *life;
     const struct remote_config *config;
@@ -33,6 +33,7 @@ struct driver {
 
     struct host *host; /* NULL: in process */
     struct ticket_file ticket;
+    bool has_lost_rank; /* a node of a launcher has left before the run began */
 };
 
 struct lifecycle_config driver_lifecycle(struct remote_config *config,

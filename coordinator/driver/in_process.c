@@ -5,6 +5,7 @@
 #include <cluster/runtime/process.h>
 #include <cluster/util/clock.h>
 #include <cluster/util/text.h>
+#include <coordinator/job/lifecycle.h>
 #include <node/node.h>
 
 #include <linux/futex.h>
@@ -30,7 +31,8 @@ struct side {
 struct loop {
     struct side coordinator, node;
     struct in_process_waker *wake; /* NULL: there is a node */
-    int code;                      /* negative while it runs */
+    bool has_named_device;
+    int code; /* negative while it runs */
     char text[ACTION_TEXT_MAX];
 };
 
@@ -49,6 +51,19 @@ static void deliver(struct side *from, const struct action *send)
     free(send->owned);
     if (send->user)
         step(from, (struct input){.kind = IN_RELEASED, .head = send->head, .user = send->user});
+}
+
+/* Without a network, the only notes of a node are about its device. */
+static bool is_for_user(const struct event *event)
+{
+    return event->kind == EVENT_WARNING_TEXT || event->kind == EVENT_NOTE;
+}
+
+static int code_of_node(const struct loop *loop, const struct action *exit)
+{
+    const bool is_refused = loop->has_named_device && exit->code == WORKER_NOT_STARTED;
+
+    return is_refused ? EXIT_NOT_STARTED : HOST_EXIT_FAILED;
 }
 
 static void perform(struct loop *loop, struct side *side, const struct action *action)
@@ -76,7 +91,7 @@ static void perform(struct loop *loop, struct side *side, const struct action *a
         *actions_add(&side->jobs, action->kind) = *action;
         break;
     case ACT_EVENT:
-        if (is_node && action->event.kind != EVENT_WARNING_TEXT)
+        if (is_node && !is_for_user(&action->event))
             memcpy(loop->text, action->event.text, EVENT_TEXT_MAX);
         else
             loop->coordinator.client.on_event(loop->coordinator.client.state, &action->event,
@@ -87,7 +102,7 @@ static void perform(struct loop *loop, struct side *side, const struct action *a
         break;
     case ACT_EXIT:
         if (!is_node || action->code != WORKER_DONE)
-            loop->code = is_node ? HOST_EXIT_FAILED : action->code;
+            loop->code = is_node ? code_of_node(loop, action) : action->code;
         memcpy(loop->text, action->text, ACTION_TEXT_MAX);
         break;
     }
@@ -198,11 +213,13 @@ int in_process_run(const struct in_process_config *config, const struct host_cli
                                                 .threads = config->threads,
                                                 .wait_ns = UINT64_MAX},
                                      .tunes_threads = config->tunes_threads,
+                                     .device_choice = config->device,
                                      .loan = {config->model, config->train, config->test}};
     struct loop loop = {
         .coordinator = {.client = *coordinator, .other = &loop.node},
         .node = {.client = {.step = worker_step, .run = worker_run}, .other = &loop.coordinator},
         .wake = config->wake,
+        .has_named_device = device_choice_is_named(config->device),
         .code = -1};
     struct worker *worker = NULL;
 

@@ -9,6 +9,7 @@
 
 #include <cluster/runtime/host.h>
 #include <nn/nn.h>
+#include <train/device_choice.h>
 
 /* Starts zeroed. */
 struct in_process_waker {
@@ -20,6 +21,7 @@ struct in_process_config {
     struct in_process_waker *wake; /* no node: the job has its own threads */
     uint32_t threads;              /* of the node */
     bool tunes_threads;            /* as in struct node_config */
+    struct device_choice device;
     struct nn_model *model;
     struct nn_dataset *train, *test;
 };

@@ -12,9 +12,11 @@
 #include <stdlib.h>
 
 enum {
-    BATCH_VALUES_MAX = 1 << 20, /* of the inputs of a batch */
-    BATCH_VALUES_MIN = 1 << 15, /* of its inputs and outputs, so that threads rarely meet */
-    BATCHES_PER_THREAD = 4      /* so that slow cores take fewer */
+    BATCH_VALUES_MAX = 1 << 20,   /* of the inputs of a batch */
+    BATCH_VALUES_MIN = 1 << 15,   /* of its inputs and outputs, so that threads rarely meet */
+    BATCHES_PER_THREAD = 4,       /* so that slow cores take fewer */
+    DEVICE_BATCH_MAX = 1 << 14,   /* samples */
+    DEVICE_BATCH_VALUES = 1 << 22 /* of its inputs and outputs */
 };
 
 /* A pass on its way. */
@@ -29,20 +31,22 @@ struct run {
     _Atomic uint64_t first_not_finite; /* the sample; UINT64_MAX: there is none */
 };
 
-static uint64_t largest_batch(const struct block *block)
+static uint64_t largest_batch(const struct dataset_pass *pass)
 {
+    const struct block *block = &pass->block;
     const double width = (double)(block->k + block->n);
     const double usual = INFERENCE_BATCH * ceil(BATCH_VALUES_MIN / width / INFERENCE_BATCH);
+    const double most = pass->device ? fmin(DEVICE_BATCH_MAX, DEVICE_BATCH_VALUES / width)
+                                     : fmin(usual, BATCH_VALUES_MAX / (double)block->k);
 
-    return (uint64_t)fmax(1,
-                          fmin(fmin(usual, (double)block->m), BATCH_VALUES_MAX / (double)block->k));
+    return (uint64_t)fmax(1, fmin(most, (double)block->m));
 }
 
 uint32_t dataset_pass_fit(const struct dataset_pass *pass, const struct machine_limits *machine,
                           uint32_t given, struct model_memory *memory)
 {
     const struct block *block = &pass->block;
-    const double batch_len = (double)(largest_batch(block) * (block->k + block->n) * sizeof(float));
+    const double batch_len = (double)(largest_batch(pass) * (block->k + block->n) * sizeof(float));
     const uint32_t wanted = budget_for(machine, &(struct demand){.threads = given}).wanted;
     const struct demand demand = {.threads = (uint32_t)fmin(wanted, inference_threads_max(block)),
                                   .thread_len =
@@ -71,6 +75,16 @@ static bool check_finite(struct run *run, uint64_t first, size_t count, const fl
     return false;
 }
 
+static bool compute(const struct run *run, const struct block *block, const float *samples,
+                    float *outputs)
+{
+    const struct dataset_pass *pass = run->pass;
+
+    if (pass->device && prediction_device_run(pass->device, samples, block->m, outputs))
+        return true;
+    return inference_run(pass->model, block, run->helpers, samples, outputs);
+}
+
 static bool run_batch(struct run *run, uint64_t done, uint32_t thread)
 {
     const struct dataset_pass *pass = run->pass;
@@ -88,7 +102,7 @@ static bool run_batch(struct run *run, uint64_t done, uint32_t thread)
 
     if (!samples)
         run->has_changed_file = true;
-    if (!samples || !inference_run(pass->model, &block, run->helpers, samples, outputs))
+    if (!samples || !compute(run, &block, samples, outputs))
         return false;
     if (run->restores_targets)
         nn_schema_restore_rows(pass->setup->schema, outputs, block.m, block.n);
@@ -110,13 +124,14 @@ static void run_part(void *arg, uint32_t part, uint32_t thread)
         run->has_failed = true;
 }
 
-/* Threads that find no batch left help with the layers of the others. */
+/* Threads that find no batch left help with the layers of the others.  With a device, they read
+ * the samples and pass on the outputs, and take turns in between. */
 static void run_batches(struct run *run, uint32_t threads)
 {
     const uint64_t samples = run->pass->block.m;
     const double even_batch = floor((double)samples / (BATCHES_PER_THREAD * threads));
 
-    if (threads > 1)
+    if (threads > 1 && !run->pass->device)
         run->batch = (uint64_t)fmax(1, fmin((double)run->batch, even_batch));
     const uint64_t batches = (samples + run->batch - 1) / run->batch;
 
@@ -146,7 +161,7 @@ int dataset_pass_run(const struct dataset_pass *pass, struct layer_threads *help
                       .normalize = setup_normalize(pass->setup, nn_dataset_element(pass->data)),
                       .restores_targets =
                           nn_schema_scales_targets(schema) || nn_schema_has_log_targets(schema),
-                      .batch = largest_batch(&pass->block),
+                      .batch = largest_batch(pass),
                       .first_not_finite = UINT64_MAX};
 
     run_batches(&run, threads);
@@ -176,7 +191,7 @@ static void open_threads(struct layer_threads *helpers, uint32_t allowed)
     }
 }
 
-int dataset_outputs(const struct setup *setup, const float *weights, uint32_t threads,
+int dataset_outputs(const struct setup *setup, struct prediction_device *device, uint32_t threads,
                     struct nn_error *error, dataset_outputs_fn *receive, void *context)
 {
     const size_t weights_len = nn_model_parameters(setup->model) * sizeof(float);
@@ -191,11 +206,15 @@ int dataset_outputs(const struct setup *setup, const float *weights, uint32_t th
 
     pass.block.m = nn_dataset_count(setup->test);
     model_memory_init(&memory, 0);
-    if (inference_open(&pass.model, setup->model, weights, &memory) < 0)
+    if (inference_open(&pass.model, setup->model, device->weights, &memory) < 0)
         return lack_memory(error);
     const struct machine_limits machine = machine_here();
-    const uint32_t fitting = dataset_pass_fit(&pass, &machine, threads, &memory);
+    uint32_t fitting = dataset_pass_fit(&pass, &machine, threads, &memory);
 
+    if (prediction_device_takes(device, &pass.block, fitting)) {
+        pass.device = device;
+        fitting = dataset_pass_fit(&pass, &machine, threads, &memory); /* for larger batches */
+    }
     cpu_group_join(&group);
     const uint32_t allowed = threads > 0 ? fitting : cpu_group_allows(&group, fitting);
 

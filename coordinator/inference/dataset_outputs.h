@@ -2,10 +2,11 @@
 #ifndef COORDINATOR_INFERENCE_DATASET_OUTPUTS_H
 #define COORDINATOR_INFERENCE_DATASET_OUTPUTS_H
 
-/* Applies a model to the samples of a dataset, with the same bits on any number of threads. */
+/* Applies a model to the samples of a dataset, with the same bits on any threads and device. */
 
 #include <blocks/inference.h>
 #include <cluster/util/machine.h>
+#include <coordinator/inference/prediction_device.h>
 #include <coordinator/job/lifecycle.h>
 #include <coordinator/setup/setup.h>
 
@@ -17,6 +18,7 @@ typedef bool dataset_outputs_fn(void *context, uint64_t first, size_t count, con
 struct dataset_pass {
     const struct setup *setup;
     struct inference *model;
+    struct prediction_device *device; /* takes each batch, unless it fails; NULL: none */
     const struct nn_dataset *data;
     uint64_t first;     /* sample */
     struct block block; /* of the model, for the samples from there on */
@@ -34,8 +36,9 @@ uint32_t dataset_pass_fit(const struct dataset_pass *pass, const struct machine_
 int dataset_pass_run(const struct dataset_pass *pass, struct layer_threads *helpers,
                      struct nn_error *error);
 
-/* One pass over all test samples of a setup, on threads of its own. */
-int dataset_outputs(const struct setup *setup, const float *weights, uint32_t threads,
+/* One pass over all test samples of a setup, with the weights of `device` and on threads of its
+ * own. */
+int dataset_outputs(const struct setup *setup, struct prediction_device *device, uint32_t threads,
                     struct nn_error *error, dataset_outputs_fn *receive, void *context);
 
 #endif

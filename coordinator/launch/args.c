@@ -2,6 +2,8 @@
 #include <coordinator/launch/args.h>
 
 #include <cluster/util/budget.h>
+#include <cluster/util/text.h>
+#include <coordinator/job/lifecycle.h>
 
 uint32_t args_nodes(const struct args *args)
 {
@@ -43,4 +45,15 @@ uint32_t args_threads(const struct args *args)
     const struct machine_limits machine = args_machine(args);
 
     return budget_for(&machine, &(struct demand){.threads = args->threads}).wanted;
+}
+
+int args_check_device(const struct args *args, char *why, size_t cap)
+{
+    struct nn_error error;
+
+    if (!device_choice_is_named(args->device) || args_have_hosts(args) ||
+        device_choice_check(args->device, &error) == 0)
+        return 0;
+    text_format(why, cap, "--device %s: %s", args->device_text, error.text);
+    return EXIT_NOT_STARTED;
 }

@@ -5,6 +5,7 @@
 /* The operands of gradwire-coordinator, and the options that several commands or layers share. */
 
 #include <cluster/util/machine.h>
+#include <train/device_choice.h>
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -16,11 +17,12 @@ enum where { WHERE_LISTEN, WHERE_STANDALONE };
 
 /* A job whose nodes are started for it, by `launch` or through --hosts. */
 struct launch {
-    struct ssh_nodes *ssh; /* NULL: they are the ranks of a launcher */
-    uint32_t typed_nodes;  /* --nodes beside --hosts; 0: none */
-    uint32_t local_nodes;  /* that share this machine's memory; 0: not counted */
-    bool restarts_alone;   /* as in struct launcher */
-    bool has_listened;     /* set by the job */
+    struct ssh_nodes *ssh;       /* NULL: they are the ranks of a launcher */
+    uint32_t typed_nodes;        /* --nodes beside --hosts; 0: none */
+    uint32_t local_nodes;        /* that share this machine's memory; 0: not counted */
+    bool restarts_alone;         /* as in struct launcher */
+    struct standalone *own_node; /* of rank 0, if the device is named; otherwise NULL */
+    bool has_listened;           /* set by the job */
 };
 
 struct args {
@@ -38,12 +40,15 @@ struct args {
     const char *first;  /* RUN.json, MODEL, DIR_A, A.npy or DIR */
     const char *second; /* RUN.json, DIR_B or B.npy */
     enum where where;
-    const char *listen;  /* ADDR:PORT */
-    uint32_t standalone; /* nodes to start; 0: everything in process */
+    const char *listen;     /* ADDR:PORT */
+    uint32_t standalone;    /* nodes to start; 0: everything in process */
+    bool may_use_all_cards; /* --standalone auto, which is 0 until run/cards.h has decided */
     const char *hosts, *hostfile, *remote_node;
     bool has_nodes;
     uint32_t nodes;
     uint32_t threads; /* 0: cores divided by local nodes */
+    struct device_choice device;
+    const char *device_text; /* as given; NULL: `device` is the default */
     const char *out;
     const char *impair;
     const char *trace; /* files, as the next one */
@@ -82,5 +87,9 @@ struct machine_limits args_machine(const struct args *args);
 
 /* For each process that computes on this machine: as the user says, or its share of the cores. */
 uint32_t args_threads(const struct args *args);
+
+/* Refuses a named device that this machine lacks, unless only other machines need it.  This starts
+ * the driver, so fork first.  0, or an exit code with one line in `why`. */
+int args_check_device(const struct args *args, char *why, size_t cap);
 
 #endif

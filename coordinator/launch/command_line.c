@@ -16,6 +16,7 @@ static void append_shared_options(const struct args *args, char *out, size_t cap
         text_append_word(out, cap, "--plain");
     if (args->threads > 0)
         text_append(out, cap, " --threads %u", args->threads);
+    text_append_option(out, cap, "--device", args->device_text);
     if (args->json)
         text_append_word(out, cap, "--json");
     text_append_option(out, cap, "--impair", args->impair);
@@ -39,7 +40,9 @@ void command_line_append_resume(const struct args *args, const char *dir, char *
     text_append_path(out, cap, dir);
     text_append_option(out, cap, "--pool", args->pool);
     text_append_option(out, cap, "--listen", args->pool ? NULL : args->listen);
-    if (args->where == WHERE_STANDALONE)
+    if (args->may_use_all_cards && args->standalone > 0)
+        text_append_option(out, cap, "--standalone", "auto");
+    else if (args->where == WHERE_STANDALONE)
         text_append(out, cap, " --standalone %u", args->standalone);
     else if (args_have_hosts(args))
         append_hosts(args, out, cap);

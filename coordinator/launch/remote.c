@@ -111,7 +111,9 @@ int remote_config(struct remote_config *config, const struct args *args, char *w
     config->is_by_hand =
         args->where == WHERE_LISTEN && !args->launch && args->port_fd == 0 && args->ranks_port == 0;
     config->in_process = args->where == WHERE_STANDALONE && args->standalone == 0;
-    warn_of_mode("--http-token-file", args->http_token_file);
+    config->card_nodes = args->may_use_all_cards ? args->standalone : 0;
+    if (config->card_nodes == 0) /* otherwise it has warned as for --standalone 0 */
+        warn_of_mode("--http-token-file", args->http_token_file);
     if (config->in_process)
         return 0;
     if (remote_check_nodes(args_nodes(args), why, cap) != 0)

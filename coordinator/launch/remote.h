@@ -13,8 +13,9 @@
 
 /* What is known before anything heavy: where to listen, what to impair. */
 struct remote_config {
-    uint64_t run_id; /* random, not 0 */
-    bool in_process; /* --standalone 0: the rest is unused */
+    uint64_t run_id;     /* random, not 0 */
+    bool in_process;     /* --standalone 0: the rest is unused */
+    uint32_t card_nodes; /* that --standalone auto has chosen; 0: the configuration counts */
     struct rdt_addr bind;
     const char *program;   /* as in struct args, for the join command */
     const char *dataset;   /* that federated nodes must offer; NULL: none */

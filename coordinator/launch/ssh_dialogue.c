@@ -30,6 +30,8 @@ void ssh_dialogue_command(const struct ssh_job *job, const struct listed_host *h
                 job->given_program[0] ? "given" : "usual", host->name, NODE_WAIT_S);
     if (job->threads > 0 || host->has_slots)
         text_append(out, SSH_COMMAND_MAX, " --threads %u", job->threads > 0 ? job->threads : slots);
+    if (job->device)
+        text_append(out, SSH_COMMAND_MAX, " --device %s", job->device);
     text_append(out, SSH_COMMAND_MAX, "%s; %s'", job->tcp ? " --tcp" : "", start_node_script);
 }
 

@@ -38,6 +38,7 @@ struct ssh_job {
     char given_program[PATH_MAX]; /* by --remote-node; may be empty */
     char usual_program[PATH_MAX]; /* where the search begins */
     uint32_t threads;             /* 0: the host's slots, or all its CPUs */
+    const char *device;           /* of --device, which has been parsed; NULL: none */
     bool tcp;
     uint8_t key[RDT_KEY_BYTES];
     uint16_t port;

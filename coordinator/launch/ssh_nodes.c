@@ -119,6 +119,7 @@ int ssh_nodes_open(struct ssh_nodes **out, const struct args *args, char *why, s
         return EXIT_USAGE;
     }
     nodes->job.threads = args->threads;
+    nodes->job.device = args->device_text;
     nodes->advice = file_advice(args);
     nodes->job.tcp = args->tcp;
     if (getrandom(nodes->job.key, RDT_KEY_BYTES, 0) == RDT_KEY_BYTES && fork_runner(nodes))

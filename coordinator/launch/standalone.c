@@ -50,7 +50,7 @@ __attribute__((noreturn)) static void be_node(int pipe_fd, uint32_t idx, const s
 {
     struct order order;
     char name[16], count[16];
-    const char *extra[7] = {NULL}, **next = extra;
+    const char *extra[9] = {NULL}, **next = extra;
     size_t have = 0;
     int log_fd;
 
@@ -91,12 +91,16 @@ __attribute__((noreturn)) static void be_node(int pipe_fd, uint32_t idx, const s
         *next++ = order.join;
         *next++ = "--plain";
     }
+    if (args->device_text) {
+        *next++ = "--device";
+        *next++ = args->device_text;
+    }
     if (args->impair) {
         *next++ = "--impair-peers";
         *next = args->impair;
     }
     execl(program, "gradwire-node", "--name", name, "--bind", "127.0.0.1", extra[0], extra[1],
-          extra[2], extra[3], extra[4], extra[5], extra[6], (char *)NULL);
+          extra[2], extra[3], extra[4], extra[5], extra[6], extra[7], extra[8], (char *)NULL);
     fprintf(stderr, "%s: %s\n", program, strerror(errno));
     _exit(127);
 }

@@ -69,6 +69,9 @@ int session_load_init(struct session *session); /* train.init, if given */
 void session_free_start(struct session *session);
 void session_close(struct session *session);
 
+/* Whether a run of --standalone would fit this machine with so many nodes. */
+bool session_has_memory_for(const struct session *session, uint32_t nodes);
+
 /* Opens the status model and the control socket.  0 or an exit code, as for session_open. */
 int session_monitor(struct session *session);
 

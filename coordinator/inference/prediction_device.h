@@ -1,0 +1,60 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_INFERENCE_PREDICTION_DEVICE_H
+#define COORDINATOR_INFERENCE_PREDICTION_DEVICE_H
+
+/*
+ * The device on which a model predicts, with the bits of the CPU.  Threads may share it.
+ *
+ * DESIGN: a named device is opened and proved before any work, and gets all of it.  `auto` opens a
+ * card only for a prediction that repays the start of the driver, and keeps it for later ones.  A
+ * device that fails is closed with one warning, and the CPU computes the rest.  A named device is
+ * tried again for the next prediction.  The child of a fork cannot use a driver that its parent has
+ * started, so it predicts on the CPU, whatever was chosen.
+ */
+
+#include <cluster/proto/blocks.h>
+#include <train/device_choice.h>
+
+#include <pthread.h>
+#include <stdatomic.h>
+
+enum { PREDICTION_WARNING_MAX = 512 };
+
+/* It must not move. */
+struct prediction_device {
+    const struct nn_model *model;
+    const float *weights;
+    _Atomic bool is_wanted; /* false: the choice is the CPU, or has been given up for good */
+    struct device_choice choice;
+
+    pthread_mutex_t lock; /* for all below */
+    struct chosen_device chosen;
+    struct nn_executor *executor;          /* NULL: it is not open */
+    char name[PREDICTION_WARNING_MAX / 4]; /* of the open device, for messages */
+    char warning[PREDICTION_WARNING_MAX];  /* "": there is none to take */
+};
+
+/* The model and its weights are borrowed until prediction_device_fini. */
+void prediction_device_init(struct prediction_device *device, struct device_choice choice,
+                            const struct nn_model *model, const float *weights);
+void prediction_device_fini(struct prediction_device *device);
+
+/* Call it before each prediction.  It opens a named device that is not open.  Returns 0, or an exit
+ * code with the reason in `error`. */
+int prediction_device_require(struct prediction_device *device, struct nn_error *error);
+
+/* Whether the device is to compute this block, for which the CPU has so many threads.  Under
+ * `auto`, this may open it. */
+bool prediction_device_takes(struct prediction_device *device, const struct block *block,
+                             uint32_t threads);
+
+/* outputs (count, model outputs) of samples (count, model inputs).  false: the device has failed,
+ * and the CPU must compute them. */
+bool prediction_device_run(struct prediction_device *device, const float *samples, size_t count,
+                           float *outputs);
+
+/* Gives the line that says why the CPU took over, once.  false: there is none. */
+bool prediction_device_take_warning(struct prediction_device *device,
+                                    char out[PREDICTION_WARNING_MAX]);
+
+#endif
