@@ -27,7 +27,7 @@ _gradwire_command() {
         eval) offers='--help --answers --limit --max-tokens --no-base --system --fields --encoding --memory --url --model --server-only --request-field --drop-field' ;;
         merge) offers='--help --out --dtype --like-base --gguf --llama-cpp --no-check' ;;
         run) offers='--help -m --nodes --out --listen --address --pool --http --http-token-file --grace --use-all-nodes --new-ticket --skip-absent --project --include --exclude --env --max-size' ;;
-        join) offers='--help --yes --max-size --wait --address --stay --doctor --tcp --rate-limit --memory --idle --threads --data' ;;
+        join) offers='--help --yes --max-size --wait --address --stay --doctor --tcp --rate-limit --memory --idle --threads --device --data' ;;
         status) offers='--help --json' ;;
         top) offers=--help ;;
         explain) offers='--help --set --step --thresholds --json' ;;

@@ -108,6 +108,7 @@ complete -c gradwire -n 'contains -- join (commandline -opc)[2]' -l rate-limit -
 complete -c gradwire -n 'contains -- join (commandline -opc)[2]' -l memory -r
 complete -c gradwire -n 'contains -- join (commandline -opc)[2]' -l idle
 complete -c gradwire -n 'contains -- join (commandline -opc)[2]' -l threads -r
+complete -c gradwire -n 'contains -- join (commandline -opc)[2]' -l device -r
 complete -c gradwire -n 'contains -- join (commandline -opc)[2]' -l data -r
 complete -c gradwire -n 'contains -- status (commandline -opc)[2]' -l json
 complete -c gradwire -n 'contains -- explain (commandline -opc)[2]' -l set -r

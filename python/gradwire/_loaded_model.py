@@ -14,6 +14,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from . import _cards
 from ._coordinator import FilePath, Json, failure, to_json
 from ._daemon_call import DaemonCall
 from ._frames import FILE, FrameParts
@@ -63,6 +64,7 @@ class _Samples(ctypes.Structure):
         ("count", c_uint64),
         ("done", c_uint64),
         ("is_worth_threads", c_bool),
+        ("device", c_void_p),
         ("thread_limit", c_uint32),
         ("cpu_group", c_uint32),
     ]
@@ -73,10 +75,14 @@ def _api() -> ctypes.CDLL:
     api, samples = library("gradwire_compute"), POINTER(_Samples)
     api.gradwire_compute_model_open.argtypes = POINTER(c_void_p), c_char_p, c_char_p, POINTER(_Shape), c_char_p
     api.gradwire_compute_model_free.argtypes = (c_void_p,)
+    api.gradwire_compute_device_new.argtypes = POINTER(c_void_p), c_void_p, c_char_p, c_char_p
+    api.gradwire_compute_device_free.argtypes = (c_void_p,)
+    api.gradwire_compute_device_require.argtypes = c_void_p, c_void_p, c_char_p
     api.gradwire_compute_samples_open.argtypes = samples, c_void_p, POINTER(_Input), c_char_p
     api.gradwire_compute_samples_close.argtypes = (samples,)
     api.gradwire_compute_predict.argtypes = c_void_p, samples, c_void_p, c_bool, c_char_p
     api.gradwire_compute_model_free.restype = api.gradwire_compute_samples_close.restype = None
+    api.gradwire_compute_device_free.restype = None
     return api
 
 
@@ -117,8 +123,10 @@ def _frame_input(frame: FrameParts) -> _Input:
     return _Input(FILE.encode(), frame.text, len(frame.text), None, 0, numbers)
 
 
-def _free(handle: c_void_p, pid: int) -> None:
+def _free(handle: c_void_p, devices: dict[str | None, c_void_p], pid: int) -> None:
     if os.getpid() == pid:  # In the child of a fork, a thread of the parent may hold the model's lock.
+        for device in devices.values():
+            _api().gradwire_compute_device_free(device)
         _api().gradwire_compute_model_free(handle)
 
 
@@ -127,10 +135,12 @@ class LoadedModel:
 
     def __init__(self, config: Json, weights: bytes) -> None:
         self._handle, shape, report = c_void_p(), _Shape(), _Report()
+        self._devices: dict[str | None, c_void_p] = {}  # An open one keeps the weights for the next prediction.
         with _path_of(to_json(config).encode()) as config_path, _path_of(weights) as weights_path:
             code = _api().gradwire_compute_model_open(byref(self._handle), config_path, weights_path, shape, report)
         if code == 0:
-            weakref.finalize(self, _free, self._handle, os.getpid()).atexit = False  # A daemon thread may still use it.
+            finalizer = weakref.finalize(self, _free, self._handle, self._devices, os.getpid())
+            finalizer.atexit = False  # A daemon thread may still use it.
         text = report.value
         for path, name in (config_path, "config.json"), (weights_path, "model.safetensors"):
             text = text.replace(path + b":", bytes(_DIRECTORY / name) + b":")
@@ -139,32 +149,56 @@ class LoadedModel:
         self.score_count: int = shape.score_count
         self.has_classes: bool = shape.has_classes
 
-    def _compute(self, samples: _Samples, wants_scores: bool, notes: list[str]) -> NDArray[np.float32]:
+    def _require(self, device: str | None, report: ctypes.Array[ctypes.c_char]) -> c_void_p:
+        """Returns the handle of that choice. A named device is then open and has passed its proof."""
+        api, text = _api(), None if device is None else _cards.text_of(device).encode()
+        if device not in self._devices:
+            new = c_void_p()
+            if code := api.gradwire_compute_device_new(byref(new), self._handle, text, report):
+                _notes(code, report.value)
+            if self._devices.setdefault(device, new) is not new:  # A different thread was first.
+                api.gradwire_compute_device_free(new)
+        if code := api.gradwire_compute_device_require(self._devices[device], self._handle, report):
+            _notes(code, report.value)
+        return self._devices[device]
+
+    def _compute(
+        self, samples: _Samples, device: c_void_p, wants_scores: bool, notes: list[str]
+    ) -> NDArray[np.float32]:
         out = np.empty((samples.count, self.score_count if wants_scores else self.answer_count), np.float32)
         report = _Report()
+        samples.device = device
         if samples.is_worth_threads:
             samples.thread_limit, samples.cpu_group = thread_limit() or 0, cpu_group_number()
         while samples.done < samples.count:  # Python handles signals between the calls.
-            if code := _api().gradwire_compute_predict(self._handle, samples, out.ctypes.data, wants_scores, report):
-                _notes(code, report.value)
+            code = _api().gradwire_compute_predict(self._handle, samples, out.ctypes.data, wants_scores, report)
+            if code or report.value:
+                notes = notes + _notes(code, report.value)
         for note in self._notes + notes:
             warn_caller(warning_in(note) or note)
         return out
 
-    def predict(self, x: NDArray[Any] | FrameParts, wants_scores: bool, check_values: bool) -> NDArray[np.float32]:
+    def predict(
+        self, x: NDArray[Any] | FrameParts, wants_scores: bool, check_values: bool, device: str | None
+    ) -> NDArray[np.float32]:
         """Returns the scores or the answers of each sample. An array must be contiguous."""
         api, samples, report = _api(), _Samples(), _Report()
+        chosen = self._require(device, report)
         given = _frame_input(x) if isinstance(x, FrameParts) else _array_input(x)
         given.checks_values = check_values
         try:
             code = api.gradwire_compute_samples_open(samples, self._handle, given, report)
-            return self._compute(samples, wants_scores, _notes(code, report.value))
+            return self._compute(samples, chosen, wants_scores, _notes(code, report.value))
         finally:
             api.gradwire_compute_samples_close(samples)
 
-    def predict_file(self, path: FilePath, wants_scores: bool, check_values: bool) -> NDArray[np.float32]:
+    def predict_file(
+        self, path: FilePath, wants_scores: bool, check_values: bool, device: str | None
+    ) -> NDArray[np.float32]:
         """Likewise for a file or folder."""
-        file, samples, report = SampleFile(path, check_values), _Samples(), _Report()
+        samples, report = _Samples(), _Report()
+        chosen = self._require(device, report)
+        file = SampleFile(path, check_values)
 
         def close(_load: object) -> None:
             _api().gradwire_compute_samples_close(samples)
@@ -174,7 +208,7 @@ class LoadedModel:
         try:
             load.start(lambda: file.open(samples, self._handle, report))
             code = load.result()
-            return self._compute(samples, wants_scores, _notes(code, file.bad_images + report.value))
+            return self._compute(samples, chosen, wants_scores, _notes(code, file.bad_images + report.value))
         finally:
             file.abandon()
             load.add_done_callback(close)  # After Ctrl-C, the load goes on for a while.

@@ -9,7 +9,7 @@ from ._native import program
 
 _ARGUMENTS = {"--standalone": "nodes", "--nodes": "Nodes.count", "--listen": "Nodes.listen", "--out": "out",
               "--threads": "Nodes.threads", "--token-file": "Nodes.token_file", "--impair": "Nodes.impair",
-              "--impair-peers": "Nodes.impair"}
+              "--impair-peers": "Nodes.impair", "--device": "device"}
 _FILES = {"train-x.npy": "x", "train-y.npy": "y", "test-x.npy": "test[0]", "test-y.npy": "test[1]", "x.npy": "x",
           "y.npy": "y", "init.safetensors": "the model's weights", "model.safetensors": "the model's weights",
           "config.json": "the configuration"}
@@ -19,7 +19,10 @@ _HINT = re.compile(r'hint reason=".*? with(?P<options>(?: --set \S+=auto)+)'
                    r'(?P<gain>.*?)(?:, and only --replay .*)?"')
 _PHRASES = (
     (r"^gradwire-coordinator: | \(see gradwire-coordinator --help\)", ""),
-    (r"--standalone 0\b", "nodes=0"),
+    (r"--standalone (0|auto)\b", "nodes=0"),
+    (r"--device needs --standalone or --hosts", "device does not apply to nodes that join at Nodes.listen"),
+    (r"its own --device\b", "its own option"),
+    (r"--device (\S+): ", r"device='\1': "),
     (r"--set train\.optimizer='(.*)'", r"optimizer=\1, lr=0.001"),
     (r" --set train\.new_head=false", ", new_head=False"),
     (r"try --set train\.class_weights=balanced", "try setting train.class_weights to 'balanced'"),
@@ -56,12 +59,15 @@ def resume_call(directory: str, arguments: Sequence[str]) -> str:
     """Returns the Python call that resumes a run on the nodes that these command-line arguments describe."""
     options = dict(itertools.pairwise(arguments))
     count = options.get("--standalone") or options.get("--nodes", "0")
+    count = "0" if count == "auto" else count
     texts = {"listen": "--listen", "token_file": "--token-file", "impair": "--impair"}
     fields = [f"{name}={options[option]!r}" for name, option in texts.items() if option in options]
     if "--threads" in options:
         fields.append(f"threads={options['--threads']}")
     nodes = f"gradwire.Nodes({count}, {', '.join(fields)})" if fields else count
     keywords = [] if nodes == "0" else [f"nodes={nodes}"]
+    if "--device" in options:
+        keywords.append(f"device={options['--device']!r}")
     for option, setting in itertools.pairwise(arguments):
         if option == "--set" and (found := re.fullmatch(r"train\.(strategy|codec)=(\w+)", setting)):
             keywords.append(f"{found[1]}={found[2]!r}")

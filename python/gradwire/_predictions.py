@@ -48,9 +48,9 @@ class Predictor:
     def serves(self, trained: Trained) -> bool:
         return self._pid == os.getpid() and all(map(operator.is_, self._trained, trained))
 
-    def _compute(self, x: Data, wants_scores: bool, check_values: bool) -> NDArray[np.float32]:
+    def _compute(self, x: Data, wants_scores: bool, check_values: bool, device: str | None) -> NDArray[np.float32]:
         if isinstance(x, str | os.PathLike):
-            return self._loaded.predict_file(x, wants_scores, check_values)
+            return self._loaded.predict_file(x, wants_scores, check_values, device)
         if isinstance(x, list | tuple) and x and isinstance(x[0], str | os.PathLike):
             raise InputError("x is a list of paths or texts; expected one file or folder, an array or a data frame")
         samples: FrameParts | NDArray[Any] | None = self._splitter.split(x) if self._splitter else None
@@ -58,23 +58,23 @@ class Predictor:
             samples = _data.as_array(x, "x")
             if not samples.flags.forc:
                 samples = np.ascontiguousarray(samples)
-        return self._loaded.predict(samples, wants_scores, check_values)
+        return self._loaded.predict(samples, wants_scores, check_values, device)
 
-    def numbers(self, x: Data, check_values: bool) -> NDArray[np.float32]:
+    def numbers(self, x: Data, check_values: bool, device: str | None) -> NDArray[np.float32]:
         """The answers, with a class as its index."""
-        values = self._compute(x, False, check_values)
+        values = self._compute(x, False, check_values, device)
         return values[:, 0] if self._loaded.answer_count == 1 else values
 
-    def answers(self, x: Data, check_values: bool) -> NDArray[Any]:
+    def answers(self, x: Data, check_values: bool, device: str | None) -> NDArray[Any]:
         """Each sample's class, yes/no labels or targets."""
-        values = self.numbers(x, check_values)
+        values = self.numbers(x, check_values, device)
         if self._labels is not None:
             return self._labels.take(values.astype(np.intp))
         is_regression = self._loaded.score_count == 0
         return values if is_regression else values.astype(np.int64)
 
-    def scores(self, x: Data, check_values: bool) -> NDArray[np.float32]:
+    def scores(self, x: Data, check_values: bool, device: str | None) -> NDArray[np.float32]:
         """The (samples, classes) probabilities or scores."""
         if self._loaded.score_count == 0:
             raise InputError("a regression model has no probabilities; use predict")
-        return self._compute(x, True, check_values)
+        return self._compute(x, True, check_values, device)

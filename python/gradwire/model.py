@@ -13,7 +13,7 @@ from typing import Any, Self
 import numpy as np
 from numpy.typing import NDArray
 
-from . import _data, _labels, _safetensors, _tables
+from . import _cards, _data, _labels, _safetensors, _tables
 from ._coordinator import FilePath, Json, call, sets, to_json, write_config
 from ._data import Data
 from ._frames import LAYOUT, Frame, is_frame, was_frame
@@ -136,12 +136,14 @@ class Model:
 
     def start(self, x: Data, y: Data | None = None, *, test: tuple[Data, Data] | FilePath | None = None,
               classes: bool | None = None, nodes: int | Nodes = 0, out: FilePath | None = None,
-              data: Json | None = None, cluster: Json | None = None, **train: Any) -> Run:
+              data: Json | None = None, cluster: Json | None = None, device: str | None = None,
+              **train: Any) -> Run:
         """Starts training in the background, from the current weights if there are any.
 
         `x` and `y` are arrays or array files. Or `x` is a table and `y` a column name, or `x` is a .npz file or an
         image folder. A data frame is a table, and also takes an array as `y`.
         `classes` says whether `y` holds labels rather than numeric targets; by default the loss decides.
+        `device` is "cpu", "gpu", "gpu:N", "opencl" or "auto", here and in every other method. It changes no result.
         `data`, `cluster` and the remaining keywords (`train`) are the sections of the configuration.
         """
         directory = Path(tempfile.mkdtemp(prefix=scratch_prefix()) if out is None else out).absolute()
@@ -177,7 +179,7 @@ class Model:
             # A crashed run has its own copy of the arrays. The coordinator compares the samples.
             moved = [] if is_new else _data.moved_files(data, inputs)
             arguments: list[FilePath] = ["train", write_config(inputs, config), "--out", directory, *moved]
-            return Run(arguments, nodes, directory, on_end, can_resume=True)
+            return Run(arguments, nodes, directory, on_end, can_resume=True, device=device)
         except BaseException:
             on_end(None)
             raise
@@ -212,7 +214,7 @@ class Model:
         return train
 
     def resume(self, directory: FilePath | None = None, *, nodes: int | Nodes = 0, cluster: Json | None = None,
-               progress: Progress | None = None, **train: Any) -> Json:
+               progress: Progress | None = None, device: str | None = None, **train: Any) -> Json:
         """Completes an interrupted run, by default this model's latest, and takes its layers and weights.
 
         `cluster` and the remaining keywords (`train`) change the keys that `resume` allows, as in strategy="auto".
@@ -224,7 +226,7 @@ class Model:
         for key, value in train.items():  # The coordinator recognizes `auto` only without quotes.
             settings += ["--set", f"train.{key}={value if isinstance(value, str) else to_json(value)}"]
         on_end = functools.partial(self._adopt, path)
-        return Run(["resume", path, *settings], nodes, path, on_end, can_resume=True).wait(progress)
+        return Run(["resume", path, *settings], nodes, path, on_end, can_resume=True, device=device).wait(progress)
 
     def _adopt(self, directory: Path, summary: Json | None) -> None:
         """Takes over the result of a run that has ended."""
@@ -255,18 +257,18 @@ class Model:
     def _has_targets(self) -> bool:
         return bool({"target", "targets"} & self._data["train"].keys())
 
-    def predict(self, x: Data, *, check_values: bool = True) -> NDArray[Any]:
+    def predict(self, x: Data, *, check_values: bool = True, device: str | None = None) -> NDArray[Any]:
         """Each sample's class, or its targets in their original units.
 
         With `check_values=False`, a column that the model mostly cannot use gets a warning instead of an error.
         """
-        return self._ready().answers(x, check_values)
+        return self._ready().answers(x, check_values, device)
 
-    def predict_proba(self, x: Data, *, check_values: bool = True) -> NDArray[np.float32]:
+    def predict_proba(self, x: Data, *, check_values: bool = True, device: str | None = None) -> NDArray[np.float32]:
         """Probabilities of shape (samples, classes), with the classes in sorted order; with mse or huber, scores."""
-        return self._ready().scores(x, check_values)
+        return self._ready().scores(x, check_values, device)
 
-    def evaluate(self, x: Data, y: Data | None = None, *, check_values: bool = True) -> Json:
+    def evaluate(self, x: Data, y: Data | None = None, *, check_values: bool = True, device: str | None = None) -> Json:
         """The report of `gradwire-coordinator eval` on labelled data."""
         train, frame = self._data["train"], self._frame(x)
         classes = not self._has_targets()
@@ -286,7 +288,7 @@ class Model:
                 data = {"test": _tables.section(frame, y, classes, f"{directory}/", saved.get("answers", [])),
                         "csv": csv}
             config = write_config(directory, {"model": self._model, "data": self._data | data})
-            options = ["--json", *check_options(check_values)]
+            options = ["--json", *check_options(check_values), *_cards.arguments(device)]
             return dict(json.loads(call("eval", directory, config, *options, scratch=directory)))
 
     @property

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
+from . import _cards
 from ._addresses import Address, optional_address_text
 from ._coordinator import FilePath, Json, failure
 from ._coordinator_process import Coordinator
@@ -26,7 +27,8 @@ _STOPPED = 4
 class Nodes:
     """Where a run computes: on `count` nodes started on this machine, or on as many that join at `listen`.
 
-    With a count of 0, the coordinator computes. The other fields are its command-line options.
+    With a count of 0, the coordinator computes, or a node for each card if the run uses several. The other fields are
+    its command-line options.
     """
 
     count: int = 0
@@ -37,7 +39,8 @@ class Nodes:
 
     def arguments(self) -> list[str]:
         key, listen = self.token_file, optional_address_text(self.listen)
-        options = {"--nodes" if listen else "--standalone": self.count, "--listen": listen,
+        count = "auto" if str(self.count) == "0" and not listen else self.count
+        options = {"--nodes" if listen else "--standalone": count, "--listen": listen,
                    "--threads": self.threads, "--token-file": None if key is None else os.fsdecode(key),
                    "--impair": self.impair}
         return [str(word) for option in options.items() if option[1] is not None for word in option]
@@ -49,7 +52,8 @@ class Run:
     _has_advised = False  # Advice on speed would be the same for every fit of a sweep, so a process gets it once.
 
     def __init__(self, arguments: Sequence[FilePath], nodes: int | Nodes, directory: Path,
-                 on_end: Callable[[Json | None], None], *, can_resume: bool = False) -> None:
+                 on_end: Callable[[Json | None], None], *, can_resume: bool = False,
+                 device: str | None = None) -> None:
         self._directory = directory
         self._can_resume = can_resume
         self._is_advising = False
@@ -59,7 +63,8 @@ class Run:
         self._nodes = nodes if isinstance(nodes, Nodes) else Nodes(nodes)
         self._issued_warnings: set[str] = set()
         self._closing_warnings: list[str] | None = None
-        self._coordinator = Coordinator([*arguments, *self._nodes.arguments()])
+        self._placement = [*self._nodes.arguments(), *_cards.arguments(device)]
+        self._coordinator = Coordinator([*arguments, *self._placement])
         atexit.register(self._at_exit, os.getpid())
 
     @property
@@ -123,7 +128,7 @@ class Run:
         if self._nodes.listen or not self._summary or self._summary.get("nothing_to_do"):
             return []
         lines = []
-        for number in range(1, self._nodes.count + 1):
+        for number in range(1, (self._nodes.count or self._summary.get("nodes", 0)) + 1):
             with contextlib.suppress(FileNotFoundError):
                 lines += (self._directory / f"n{number}.log").read_text(errors="replace").splitlines()
         return lines
@@ -182,7 +187,7 @@ class Run:
         has_checkpoint = (self._summary or {}).get("checkpoint") or (
             was_killed and any(self._directory.glob("ckpt-*[0-9]")))
         if self._can_resume and has_checkpoint and keep_after(error, self._directory):
-            call = resume_call(str(self._directory), self._nodes.arguments())
+            call = resume_call(str(self._directory), self._placement)
             error.add_note(f"The run has a checkpoint; continue with {call}.")
 
     def stop(self) -> Json:

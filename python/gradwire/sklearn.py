@@ -43,14 +43,17 @@ _ARRAY_RULES: Json = {"dtype": None, "ensure_all_finite": False}  # text and gap
 
 
 class _Estimator(BaseEstimator):
+    device: str | None = None  # A pickle of an earlier release lacks it.
+
     def __init__(self, *, epochs: int | None = None, batch: int | None = None, lr: float | None = None,
-                 settings: Json | None = None, nodes: int | Nodes = 0,
+                 settings: Json | None = None, nodes: int | Nodes = 0, device: str | None = None,
                  random_state: int | np.random.RandomState | None = None) -> None:
         self.epochs = epochs
         self.batch = batch
         self.lr = lr
         self.settings = settings
         self.nodes = nodes
+        self.device = device
         self.random_state = random_state
 
     def __sklearn_tags__(self) -> Any:
@@ -108,7 +111,7 @@ class _Estimator(BaseEstimator):
         unissued = dict.fromkeys(notes_of_init)
         try:
             with Run(["train", config, "--out", directory, *sets(settings)], self.nodes, directory,
-                     lambda summary: None) as run:
+                     lambda summary: None, device=self.device) as run:
                 for event in run:
                     if "note" in event:
                         unissued.pop(reword(event["note"], [config.parent]), None)
@@ -137,7 +140,7 @@ class _Estimator(BaseEstimator):
             x = validate_data(self, x, reset=False, **_ARRAY_RULES)
         predictor = self.model_._ready()
         predict = predictor.scores if wants_probabilities else predictor.numbers
-        return predict(x, (self.settings or {}).get("data.check_values", True))
+        return predict(x, (self.settings or {}).get("data.check_values", True), self.device)
 
     def save(self, path: FilePath) -> None:
         """Writes the fitted model as `Model.save` does: as ONNX if the name ends in .onnx, else as safetensors.
@@ -164,8 +167,10 @@ class Classifier(ClassifierMixin, _Estimator):
 
     def __init__(self, *, epochs: int | None = None, batch: int | None = None, lr: float | None = None,
                  class_weight: str | dict[Any, float] | None = None, settings: Json | None = None,
-                 nodes: int | Nodes = 0, random_state: int | np.random.RandomState | None = None) -> None:
-        super().__init__(epochs=epochs, batch=batch, lr=lr, settings=settings, nodes=nodes, random_state=random_state)
+                 nodes: int | Nodes = 0, device: str | None = None,
+                 random_state: int | np.random.RandomState | None = None) -> None:
+        super().__init__(epochs=epochs, batch=batch, lr=lr, settings=settings, nodes=nodes, device=device,
+                         random_state=random_state)
         self.class_weight = class_weight
 
     def __sklearn_tags__(self) -> Any:

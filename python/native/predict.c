@@ -5,17 +5,19 @@
 #include <cluster/util/clock.h>
 #include <cluster/util/cpu_group.h>
 #include <cluster/util/numbers.h>
+#include <cluster/util/text.h>
+#include <coordinator/inference/dataset_outputs.h>
+#include <coordinator/inference/prediction.h>
 #include <python/native/model.h>
 #include <python/native/stack.h>
 #include <python/native/threads.h>
-#include <coordinator/inference/dataset_outputs.h>
-#include <coordinator/inference/prediction.h>
 
 #include <math.h>
 #include <stdlib.h>
 
 /* Of one thread in one call, which is about a tenth of a second. */
 static const double call_cost_max = 0x1p33;
+static const double device_call_cost_max = 0x1p38; /* of a card */
 
 /* Reading the limits takes longer than many predictions, so a thread keeps them for a second. */
 static struct machine_limits recent_machine(void)
@@ -90,6 +92,49 @@ void gradwire_compute_model_free(struct compute_model *model)
     loaded_model_close(&model->loaded);
     freelocale(model->c_locale);
     free(model);
+}
+
+int gradwire_compute_device_new(struct prediction_device **out, const struct compute_model *model,
+                                const char *choice, char report[COMPUTE_REPORT_MAX])
+{
+    struct device_choice parsed;
+    struct nn_error error;
+
+    if (device_choice_parse(&parsed, choice, &error) < 0) {
+        text_format(report, COMPUTE_REPORT_MAX, "--device: %s", error.text);
+        return EXIT_USAGE;
+    }
+    struct prediction_device *device = malloc(sizeof *device);
+
+    if (!device)
+        return compute_fail(EXIT_OTHER, "not enough memory to predict", report);
+    prediction_device_init(device, parsed, model->loaded.setup.model,
+                           model->loaded.packed->weights);
+    *out = device;
+    return EXIT_DONE;
+}
+
+void gradwire_compute_device_free(struct prediction_device *device)
+{
+    prediction_device_fini(device);
+    free(device);
+}
+
+static int require_device(void *device, char report[COMPUTE_REPORT_MAX])
+{
+    struct nn_error error;
+    const int code = prediction_device_require(device, &error);
+
+    return code == EXIT_DONE ? EXIT_DONE : compute_fail(code, error.text, report);
+}
+
+int gradwire_compute_device_require(struct prediction_device *device,
+                                    const struct compute_model *model,
+                                    char report[COMPUTE_REPORT_MAX])
+{
+    if (!device_choice_is_named(device->choice))
+        return EXIT_DONE;
+    return compute_as_command(model, require_device, device, report);
 }
 
 struct parsing {
@@ -200,15 +245,34 @@ static uint32_t count_threads(struct compute_model *model, const struct dataset_
     return compute_with_stack(fit_threads, &fitting) ? fitting.threads : 1;
 }
 
-/* How many of a block's samples one call takes.  The weights are read once for a whole batch. */
-static uint64_t samples_of_call(struct block block, uint32_t threads)
+struct choosing {
+    struct dataset_pass *pass;
+    struct prediction_device *device;
+    uint32_t threads;
+};
+
+/* It cannot fail, so `report` gets no text. */
+static int choose_device(void *context, char report[COMPUTE_REPORT_MAX])
 {
+    const struct choosing *choosing = context;
+
+    if (prediction_device_takes(choosing->device, &choosing->pass->block, choosing->threads))
+        choosing->pass->device = choosing->device;
+    report[0] = '\0';
+    return EXIT_DONE;
+}
+
+/* How many of a block's samples one call takes.  The weights are read once for a whole batch. */
+static uint64_t samples_of_call(const struct dataset_pass *pass, uint32_t threads)
+{
+    struct block block = pass->block;
     const uint64_t left = block.m;
 
     block.m = INFERENCE_BATCH;
     const double each = ceil(call_cost_max * INFERENCE_BATCH / block_cost(&block));
+    const double on_device = pass->device ? each * device_call_cost_max / call_cost_max : 0;
 
-    return (uint64_t)fmin((double)left, threads * each);
+    return (uint64_t)fmin((double)left, fmax(threads * each, on_device));
 }
 
 struct predicting {
@@ -239,9 +303,14 @@ int gradwire_compute_predict(struct compute_model *model, struct compute_samples
 
     results.values = out;
     pass.block.m = samples->count - samples->done;
-    const uint32_t fitting = count_threads(model, &pass, samples->thread_limit);
+    uint32_t fitting = count_threads(model, &pass, samples->thread_limit);
     struct cpu_group group = {.is_joined = false};
 
+    if (samples->device->is_wanted) /* a failure leaves the work to the CPU */
+        compute_as_command(model, choose_device,
+                           &(struct choosing){&pass, samples->device, fitting}, report);
+    if (pass.device)
+        fitting = count_threads(model, &pass, samples->thread_limit); /* for larger batches */
     if (fitting > 1 && samples->thread_limit == 0 && block_cost(&pass.block) > call_cost_max)
         cpu_group_join_number(&group, samples->cpu_group);
     const uint32_t threads = cpu_group_allows(&group, fitting);
@@ -254,12 +323,14 @@ int gradwire_compute_predict(struct compute_model *model, struct compute_samples
                                     .keeps_denormals = true};
     struct predicting predicting = {&pass, helpers.pool ? &helpers : NULL};
 
-    pass.block.m = samples_of_call(pass.block, helpers.pool ? threads : 1);
+    pass.block.m = samples_of_call(&pass, helpers.pool ? threads : 1);
     const int code = compute_as_command(model, run_pass, &predicting, report);
 
     compute_threads_return(helpers.pool);
     cpu_group_use(&group, 0); /* a forked child may still have the descriptor */
     cpu_group_leave(&group);
     samples->done += pass.block.m;
+    if (code == EXIT_DONE)
+        prediction_device_take_warning(samples->device, report); /* or "" */
     return code;
 }

@@ -12,12 +12,13 @@
  * mode as it was.
  */
 
-#include <python/native/export.h>
 #include <nn/data.h>
+#include <python/native/export.h>
 
 enum { COMPUTE_REPORT_MAX = 16 << 10 };
 
-struct compute_model; /* opaque */
+struct compute_model;     /* opaque */
+struct prediction_device; /* opaque */
 
 struct compute_model_shape {
     size_t answer_count; /* of a sample: its class, its yes/no labels or its targets */
@@ -42,7 +43,8 @@ struct compute_samples {
     uint64_t count, done;
     bool is_worth_threads;
 
-    /* If so, the caller then sets these. */
+    /* The caller then sets the device, and the other two if it is worth threads. */
+    struct prediction_device *device;
     uint32_t thread_limit; /* 0: none */
     uint32_t cpu_group;    /* without a limit, a long call divides the CPUs with this group */
 };
@@ -53,6 +55,18 @@ COMPUTE_EXPORT int gradwire_compute_model_open(struct compute_model **out, const
                                                struct compute_model_shape *shape,
                                                char report[COMPUTE_REPORT_MAX]);
 COMPUTE_EXPORT void gradwire_compute_model_free(struct compute_model *model);
+
+/* A device for that model, by a value of --device; NULL is the default.  It is not yet open.  Free
+ * it before its model. */
+COMPUTE_EXPORT int gradwire_compute_device_new(struct prediction_device **out,
+                                               const struct compute_model *model,
+                                               const char *choice, char report[COMPUTE_REPORT_MAX]);
+COMPUTE_EXPORT void gradwire_compute_device_free(struct prediction_device *device);
+
+/* Call it before each prediction, as prediction_device_require. */
+COMPUTE_EXPORT int gradwire_compute_device_require(struct prediction_device *device,
+                                                   const struct compute_model *model,
+                                                   char report[COMPUTE_REPORT_MAX]);
 
 /* Close the samples either way, and before their model. */
 COMPUTE_EXPORT int gradwire_compute_samples_open(struct compute_samples *samples,

@@ -127,7 +127,7 @@ class Case(unittest.TestCase):
 
 class Command(Case):
     def check(self, code, *flags, cards, preload=""):
-        """Returns the output, and the status of each check."""
+        """Returns the output, and the status of each check that needs PyTorch."""
         script = self.root / "preload.py"
         script.write_text(preload)
         done = subprocess.run([sys.executable, "-m", "gradwire", "check", *flags], text=True, stdout=subprocess.PIPE,
@@ -135,7 +135,7 @@ class Command(Case):
                               env={**os.environ, **environment(*cards), "STANDIN_PRELOAD": str(script)})
         self.assertEqual(done.returncode, code, done.stdout)
         rows = re.findall(r"^(ok|FAILED|skipped) +(.+?)  ", done.stdout, re.MULTILINE)
-        return done.stdout, {name: status for status, name in rows}
+        return done.stdout, {name: status for status, name in rows if not name.startswith("built-in")}
 
     def test_all_checks_pass_on_the_usable_gpus(self):
         cards = [Card("Too old", has_kernels=False), Card("First"), Card("Second", has_bfloat16=False)]

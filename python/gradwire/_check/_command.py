@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: MIT
-"""`gradwire check`: compares Gradwire with plain PyTorch and PEFT on this machine's devices, and prints a report."""
+"""`gradwire check`: compares built-in models on this machine's devices with the CPU, and Gradwire with plain PyTorch
+and PEFT, and prints a report."""
 import collections
 import importlib.util
 import platform
@@ -7,11 +8,13 @@ import tempfile
 import time
 from pathlib import Path
 
+from .. import _cards
 from .._hosting.local._gpus import usable_gpus
 from .._hosting.local._machine import installed_version, own_version
 from .._terminal import log
 from ..errors import InputError
 from ..finetune import PACKAGES
+from ._engine import EngineCheck
 from ._processes import run_group, run_language
 from ._results import FAILED, GROUP_CHECKS, LANGUAGE_CHECKS, PASSED, RANKS, SKIPPED, Results, Verdict, combined
 
@@ -37,6 +40,18 @@ class _Report:
         if any(verdict.status == FAILED for verdict in verdicts.values()):
             self._suspects += processes
 
+    def skip(self, name: str, reason: str, count: int) -> None:
+        print(f"{SKIPPED:8}{name:18}{reason}", flush=True)
+        self.counts[SKIPPED] += count
+
+    def check_engine(self, devices: dict[str, str]) -> None:
+        log("training a tiny built-in model")
+        engine = EngineCheck(self._directory)
+        self._show({"built-in cpu": engine.on_cpu()}, [])
+        for device, obstacle in devices.items():
+            verdict = Verdict(SKIPPED, obstacle) if obstacle else engine.on_device(device)
+            self._show({f"built-in {device}": verdict}, [])
+
     def check_group(self, device: str) -> None:
         log(f"comparing {RANKS} processes with plain PyTorch")
         run_group(self._directory, device)
@@ -44,14 +59,12 @@ class _Report:
         results = [Results(self._directory, process).read() for process in processes]
         if refusal := next((result["refusal"] for result in results if "refusal" in result), None):
             raise InputError(refusal)
-        _print_versions()
         for rank, result in enumerate(results):
             print(f"process {rank}: {result.get('device', 'has not started')}")
         self._show({name: combined(name, results) for name in GROUP_CHECKS}, processes)
 
     def _skip_language(self, reason: str) -> None:
-        print(f"{SKIPPED:8}{'finetune':18}{reason}")
-        self.counts[SKIPPED] += len(LANGUAGE_CHECKS)
+        self.skip("finetune", reason, len(LANGUAGE_CHECKS))
 
     def check_language(self) -> None:
         """Uses the device of the group's first process."""
@@ -75,16 +88,46 @@ class _Report:
                 print(f"\nthe last output of process {process}:", *lines[-_LOG_LINES:], sep="\n  ")
 
 
-def check(device: str) -> int:
+def _is_builtin_name(device: str) -> bool:
+    return device.partition(":")[0] in ("gpu", "opencl")
+
+
+def _engine_devices(device: str) -> dict[str, str]:
+    """Returns the devices to compare with the CPU, each with the reason to skip it or an empty string."""
+    kind = device.partition(":")[0]
+    if _is_builtin_name(device):
+        return dict.fromkeys(_cards.require(_cards.parse(device)), "")
+    if kind not in ("", "cuda"):
+        return {} if kind == "cpu" else {"gpu": f"built-in models do not use {device}"}
+    choice = _cards.parse(device.replace("cuda", "gpu") or "gpu")
+    cards, absence = _cards.find(choice)
+    return {card: _cards.find(card)[1] for card in cards} or {choice: absence}
+
+
+def _check_pytorch(report: _Report, device: str) -> None:
+    count = len(GROUP_CHECKS) + len(LANGUAGE_CHECKS)
     if not importlib.util.find_spec("torch"):
-        raise InputError("check needs PyTorch; run `pip install torch`")
-    start = time.monotonic()
-    if not device:
-        usable_gpus()  # explains and hides the others, as for a run
-    with tempfile.TemporaryDirectory(prefix="gradwire-", ignore_cleanup_errors=True) as scratch:
-        report = _Report(Path(scratch))
+        report.skip("PyTorch", "its checks need it; run `pip install torch`", count)
+    elif _is_builtin_name(device):
+        report.skip("PyTorch", f"{device} is a device of built-in models; PyTorch's are named like cuda:0", count)
+    else:
+        if not device:
+            usable_gpus()  # explains and hides the others, as for a run
         report.check_group(device)
         report.check_language()
+
+
+def check(device: str) -> int:
+    start = time.monotonic()
+    device = "" if device == "auto" else device
+    if device not in ("", "cpu") and not _is_builtin_name(device) and not importlib.util.find_spec("torch"):
+        raise InputError(f"--device {device} needs PyTorch; run `pip install torch`, or use cpu, gpu, gpu:N or opencl")
+    devices = _engine_devices(device)
+    _print_versions()
+    with tempfile.TemporaryDirectory(prefix="gradwire-", ignore_cleanup_errors=True) as scratch:
+        report = _Report(Path(scratch))
+        report.check_engine(devices)
+        _check_pytorch(report, device)
         report.print_logs()
     passed, failed, skipped = (report.counts[status] for status in (PASSED, FAILED, SKIPPED))
     note = f"; {skipped} skipped" if skipped else ""

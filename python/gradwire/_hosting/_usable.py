@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: MIT
 """Chooses the devices of a machine that get a member."""
 
+from collections.abc import Sequence
+
 from .._terminal import counted
 from ._kind import JobKind, Settings
 from .local._machine import Machine
@@ -21,8 +23,10 @@ class Usable:
                 self.indices.append(index)
                 self._names.append(name)
 
-    def starting_text(self, *, is_only_machine: bool = False) -> str:
-        devices = ", ".join(self._names)
+    def starting_text(self, *, is_only_machine: bool = False, own_devices: Sequence[str] = ()) -> str:
+        """`own_devices` is as in `Launch`."""
+        names = own_devices or self._names
+        devices = ", ".join(names)
         if is_only_machine:
             return f"starting on {devices}"
-        return f"starting {counted(len(self.indices), 'member')} on {devices}"
+        return f"starting {counted(len(names), 'member')} on {devices}"

@@ -37,7 +37,7 @@ _COMMANDS = {
     "stop": ("gradwire.cli._operate", "stop a run with a checkpoint, cancel a waiting job, or leave a joined run"),
     "drain": ("gradwire.cli._operate", "take a machine out of the run that this one hosts, without losing work"),
     "clean": ("gradwire.cli._clean", "list and remove what old runs have left in this machine's cache"),
-    "check": ("gradwire.cli._check", "compare Gradwire with plain PyTorch on this machine's devices"),
+    "check": ("gradwire.cli._check", "test this machine's devices with a built-in model and against plain PyTorch"),
     "launch": (_PASSED_ON, "run a built-in job as one rank of srun, mpirun or torchrun"),
     "group": (_PASSED_ON, "coordinate scripts that you start yourself"),
     "plan": (_PASSED_ON, "print a built-in model's layer shapes and estimated costs"),

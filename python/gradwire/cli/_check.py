@@ -8,7 +8,10 @@ from .._check._command import check
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "--device", default="", help="such as cpu or cuda:1 (default: the first two GPUs, or the one GPU, or the CPU)"
+        "--device",
+        default="",
+        help="cpu; gpu, gpu:N or opencl for built-in models alone; or one of PyTorch's, such as cuda:1 (default: every "
+        "card for built-in models, and for PyTorch the first two GPUs, or the one GPU, or the CPU)",
     )
 
 

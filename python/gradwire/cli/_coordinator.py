@@ -16,7 +16,8 @@ from .._launcher import is_second_rank, launcher_name
 from .._native import program
 from .._terminal import log, write
 
-JOBS = ("train", "resume", "matmul", "nearest", "serve")
+TRAININGS = ("train", "resume")
+JOBS = (*TRAININGS, "matmul", "nearest", "serve")
 # Without any of these, a job computes in the coordinator's process.
 _CLUSTER_OPTIONS = {"--listen", "--nodes", "--standalone", "--tcp", "--token-file"}
 _INTERNAL_SECTIONS = ("Hosting", "Pool")
@@ -137,4 +138,5 @@ def pass_on(words: Sequence[str]) -> int:
         _print_help(name)
         return 0
     is_local = name in JOBS and _CLUSTER_OPTIONS.isdisjoint(arguments)
-    become_coordinator([name, *(["--standalone", "0"] if is_local else []), *arguments])
+    own_nodes = "auto" if name in TRAININGS else "0"
+    become_coordinator([name, *(["--standalone", own_nodes] if is_local else []), *arguments])

@@ -7,6 +7,7 @@ import os
 import subprocess
 import sys
 
+from .. import _cards
 from .._builtin_job._kind import BuiltinKind
 from .._host_memory import within_setting
 from .._hosting._kind import Consent
@@ -81,6 +82,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     node = parser.add_argument_group("options for train, matmul, nearest and serve")
     node.add_argument("--idle", action="store_true", help="compute at idle priority, so that other programs come first")
     node.add_argument("--threads", metavar="N", help="compute threads (default: the fastest number)")
+    node.add_argument(
+        "--device",
+        help="train on cpu, gpu, gpu:N, opencl, or with auto on a GPU if that is faster; gpu and auto start a node for "
+        "each card (default: that of gradwire-node)",
+    )
     node.add_argument("--data", metavar="DIR", help="look for the job's data files here first")
 
 
@@ -89,6 +95,8 @@ def _node_options(args: argparse.Namespace) -> list[str]:
     options = ["--idle"] if args.idle else []
     if args.threads is not None:
         options += ["--threads", args.threads]
+    if args.device is not None:
+        _cards.for_nodes(args.device)
     if args.data is not None:
         if not os.path.isdir(args.data):
             raise InputError(f"--data is {args.data}; expected a directory")
@@ -139,7 +147,7 @@ def main(args: argparse.Namespace) -> int:
     ticket = _read_ticket(source)
     if args.stay and (process := process_showing_ticket()):
         log(f"warning: other users can see the ticket in the arguments of {process}; give it on standard input instead")
-    kinds = (*KINDS, BuiltinKind(_node_options(args)))
+    kinds = (*KINDS, BuiltinKind(_node_options(args), args.device))
     if args.doctor:
         return doctor(redirected(ticket, args.address), args.wait, kinds)
     if args.tcp:

@@ -8,6 +8,7 @@ import threading
 from collections.abc import Sequence
 
 from .._builtin_job._command import run_in_pool
+from .._builtin_job._kind import BuiltinKind
 from .._builtin_job._preparation import value_of
 from .._hosting.host._options import HostOptions
 from .._hosting.host._pool import POOL_NAME
@@ -15,6 +16,7 @@ from .._hosting.host._roster import MACHINES_MAX
 from .._hosting.local._session import SESSION
 from .._native import program
 from ..errors import InputError
+from ._coordinator import TRAININGS
 
 _EXCLUDED = ("--standalone", "--token-file", "--plain", "--hosts", "--hostfile", "--port-fd", "--ready-fd")
 
@@ -111,6 +113,7 @@ def main(program_name: str, words: Sequence[str]) -> int:
     )
     if client_fd := value_of(arguments, "--client-fd"):
         threading.Thread(target=_stop_at_hang_up, args=[int(client_fd)], daemon=True).start()
-    threads = value_of(arguments, "--threads")
+    threads, device = value_of(arguments, "--threads"), value_of(arguments, "--device")
+    node_options = ["--threads", threads] if threads else []
     command = [program_name, name, *arguments]
-    return run_in_pool(command, options, ["--threads", threads] if threads else [])
+    return run_in_pool(command, options, BuiltinKind(node_options, device), trains=name in TRAININGS)

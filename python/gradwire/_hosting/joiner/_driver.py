@@ -246,7 +246,7 @@ class Driver:
         launch = self._workspace.install(offer, self._files)
         machine = self._connection.machine
         usable = Usable(machine, self._kind, offer.settings)
-        log(usable.starting_text())
+        log(usable.starting_text(own_devices=launch.own_devices))
         variables = self._connection.route.member_environment()
         variables |= {"GRADWIRE_KEY_FILE": str(self._slot.key_file), "GRADWIRE_IS_HOST": "0"}
         variables["GRADWIRE_INSTANCE"] = self._slot.instance

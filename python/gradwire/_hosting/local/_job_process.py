@@ -30,6 +30,7 @@ class JobProcess:
         self._processes, self._run = processes, run
         self._is_ready = False
         self._has_passed_on_stop = False
+        self._coordinator: Process | None = None
 
     def run(
         self,
@@ -51,7 +52,7 @@ class JobProcess:
         with open(ready, "rb", buffering=0) as announcement, open(announcing, "wb"):
             poller = select.poll()
             poller.register(announcement, select.POLLIN)
-            coordinator = self._processes.start(
+            coordinator = self._coordinator = self._processes.start(
                 [name, verb, "--ready-fd", str(announcing), *arguments],
                 signal.SIGKILL,  # The same command then continues the job, as after any crash.
                 uses_terminal=uses_terminal,
@@ -66,6 +67,12 @@ class JobProcess:
                         on_ready()
                     on_turn()
                 return self._end(code)
+
+    def stop(self) -> None:
+        """Asks the coordinator to save its work and exit. Call it from `on_turn`."""
+        assert self._coordinator
+        if not self._has_passed_on_stop:
+            self._pass_on_stop(self._coordinator)
 
     def _pass_on_stop(self, coordinator: Process) -> None:
         """The terminal, a service manager or `gradwire-coordinator stop` may already have asked the coordinator.

@@ -75,7 +75,7 @@ class Members:
         """`devices` has the indices of the machine's devices that get a member. Call `reset` first."""
         assert self._is_start_incomplete
         common = {**inherited_environment(), **launch.environment, **variables}
-        for index, device in enumerate(devices):
+        for index, device in enumerate([devices[0] for _ in launch.own_devices] or devices):
             marker = self._directory / f"finished-{index}"
             _finished.prepare(marker)
             own = {"GRADWIRE_LOCAL_MEMBER": str(index), _finished.VARIABLE: str(marker)}

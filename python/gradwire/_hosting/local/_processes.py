@@ -30,6 +30,9 @@ class Launch(NamedTuple):
     folder: Path
     environment: dict[str, str]
     variable_options: Mapping[str, str] = {}  # The program takes the value of each variable as an option instead.
+    # The program finds its device itself, and runs once for each of these. Without any, it runs for the machine's.
+    own_devices: Sequence[str] = ()
+    is_required: bool = False  # A job that lends machines fails if the program cannot start on the host.
 
     def command_line(self) -> list[str]:
         pairs = [(option, self.environment[variable]) for variable, option in self.variable_options.items()]
