@@ -145,6 +145,10 @@ static const char *const mistakes[][2] = {
     {"launch nearest a --hosts b", "--hosts: not an option of launch nearest"},
     {"launch matmul a b --set x=1", "--set: not an option of launch matmul"},
     {"launch --json nearest a --top 1", "nearest: must directly follow launch"},
+    {"train r --standalone 0 --device gpu:", "--device: expected auto, cpu, gpu, gpu:N or opencl"},
+    {"resume d --nodes 2 --device cpu", "--device needs --standalone or --hosts"},
+    {"launch matmul a b --device gpu", "--device: not an option of launch matmul"},
+    {"serve --standalone auto", "--standalone auto: expected an integer"},
     {"train r --standalone 1 --nodes 2", "cannot be used together"},
 };
 
@@ -187,8 +191,9 @@ static void expect_shared_options_exist(const struct command *command)
 
     for (const char *at = command->shared; at && *at; at += strspn(at, " ")) {
         const int len = (int)strcspn(at, " ");
+        const char *value = strncmp(at, "--device", (size_t)len) == 0 ? "cpu" : "3";
 
-        text_format(line, sizeof line, "%s %.*s 3 --help", command->name, len, at);
+        text_format(line, sizeof line, "%s %.*s %s --help", command->name, len, at, value);
         ck_assert_msg(parse(&args, line, why) == COMMAND_HELP, "%s", why);
         at += len;
     }

@@ -58,6 +58,16 @@ gradwire_script_test(NAME python_fuzz_join LABELS python fuzz COMMAND ${with_pac
 gradwire_script_test(NAME python_fuzz_eval LABELS python fuzz COMMAND ${with_package} python3 tests/fuzz/fuzz_eval.py)
 gradwire_script_test(NAME python_fuzz_export LABELS python fuzz COMMAND ${with_package} python3 tests/fuzz/fuzz_export.py)
 gradwire_script_test(NAME python_private_names LABELS python checks COMMAND python3 tests/python/private_names.py)
+gradwire_script_test(NAME python_builtin_devices LABELS python e2e TIMEOUT 180
+  COMMAND ${with_package} python3 tests/python/test_builtin_devices.py SameResults)
+gradwire_script_test(NAME python_builtin_device_faults LABELS python e2e TIMEOUT 180
+  COMMAND ${with_package} python3 tests/python/test_builtin_devices.py Faults)
+gradwire_script_test(NAME python_builtin_device_nodes LABELS python e2e long TIMEOUT 400
+  COMMAND ${with_package} python3 tests/python/test_builtin_devices.py Nodes Automatic)
+gradwire_script_test(NAME python_builtin_opencl LABELS python e2e integration TIMEOUT 400
+  COMMAND ${with_package} python3 tests/python/test_builtin_devices.py OpenCl)
+gradwire_use_stand_in(python_builtin_devices)
+gradwire_use_stand_in(python_builtin_device_faults python_builtin_device_nodes ONLY)
 gradwire_label("quick;lib/" python_group)
 gradwire_label(quick python_phases python_hosting_sim python_fuzz_join python_fuzz_eval)
 
@@ -102,6 +112,8 @@ endfunction()
 torch_test(torch FILE backend.py LABELS pytorch imports_torch)
 # It gives the hub's client the address of a mock, which that reads when it is imported.
 torch_test(finetune_host_short FILE test_finetune_host.py ARGS Preparing LABELS pytorch imports_torch)
+torch_test(estimator_devices FILE test_builtin_devices.py ARGS Estimators LABELS integration)
+gradwire_use_stand_in(python_estimator_devices ONLY)
 torch_test(checkpoint_formats LABELS pytorch imports_transformers)
 torch_test(finetune_host LABELS integration versions imports_torch)
 foreach(part home auto coordinator data device endings faulty guards guide lineage main_state merge
