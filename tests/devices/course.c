@@ -88,7 +88,7 @@ static void compute(struct replica *replica, uint64_t step, struct span share,
 static bool take_one_step(struct replica *replica, uint64_t step, uint64_t *story)
 {
     const uint32_t leaves = schedule_step(&replica_settings(replica)->schedule, step).leaves;
-    struct leaves_sum sums[TREE_PARTS_MAX];
+    struct leaves_sum sums[TREE_PARTS_MAX] = {0};
     char bad[NN_NAME_MAX] = "";
 
     compute(replica, step, (struct span){0, leaves}, sums);
@@ -127,7 +127,7 @@ static void note_share(struct replica *replica, uint64_t step, uint64_t *story)
     const uint32_t leaves = schedule_step(&replica_settings(replica)->schedule, step).leaves;
     const struct span share = {1, leaves - 1};
     struct span parts[TREE_PARTS_MAX];
-    struct leaves_sum sums[TREE_PARTS_MAX];
+    struct leaves_sum sums[TREE_PARTS_MAX] = {0};
 
     compute(replica, step, share, sums);
     for (size_t i = 0; i < tree_parts(leaves, share, parts); i++) {
@@ -218,10 +218,10 @@ const char *course_warning(struct replica *replica)
     const char *warning = "";
 
     for (const struct device_notice *notice; (notice = replica_next_notice(replica));) {
-        if (notice->is_warning) {
-            ck_assert_str_eq(warning, "");
-            warning = notice->text;
-        }
+        if (!notice->is_warning)
+            continue;
+        ck_assert_msg(!warning[0], "a second warning: %s", notice->text);
+        warning = notice->text;
     }
     return warning;
 }

@@ -175,6 +175,7 @@ static void describe_steps(struct device_backend *device, const struct series *s
 /* Takes the first `count` of the described steps, and times them. */
 static int run_steps(struct device_backend *device, size_t count, size_t *finite)
 {
+    assert(count > 0);
     const uint64_t started_ns = thread_clock_ns();
     const int err = nn_executor_train(device->executor, device->steps, count, finite);
 
