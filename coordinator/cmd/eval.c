@@ -24,12 +24,10 @@ enum {
 static struct {
     const char *predictions; /* where the outputs go; NULL: nowhere */
     const char *samples;     /* these instead of data.test, without labels; NULL: none */
-    const char *device;
 } given;
 
 static const struct option options[] = {{"--predictions", .text = &given.predictions},
                                         {"--samples", .text = &given.samples},
-                                        {"--device", .text = &given.device},
                                         {.name = NULL}};
 
 struct score {
@@ -247,7 +245,7 @@ static uint32_t fit_threads(const struct setup *setup, uint32_t wanted, char why
 
 /* 0 or an exit code.  Free the replica either way. */
 static int open_replica(struct replica **out, const struct args *args, const struct setup *setup,
-                        struct device_choice device, char why[SETUP_WHY_MAX])
+                        char why[SETUP_WHY_MAX])
 {
     const struct replica_config config = {
         .purpose = REPLICA_ONLY_EVALUATES,
@@ -257,7 +255,7 @@ static int open_replica(struct replica **out, const struct args *args, const str
                    .normalize = setup->normalize,
                    .threads = fit_threads(setup, args_threads(args), why),
                    .tunes_threads = args->threads == 0},
-        .device = device};
+        .device = args->device};
     struct nn_error error;
 
     if (config.leaves.threads == 0 || replica_open(out, &config, &error) < 0)
@@ -268,8 +266,8 @@ static int open_replica(struct replica **out, const struct args *args, const str
     return EXIT_NOT_STARTED;
 }
 
-static int evaluate(const struct args *args, const struct setup *setup, struct device_choice device,
-                    struct nn_matrix *outputs, char why[SETUP_WHY_MAX])
+static int evaluate(const struct args *args, const struct setup *setup, struct nn_matrix *outputs,
+                    char why[SETUP_WHY_MAX])
 {
     float *weights = nn_floats(nn_model_parameters(setup->model));
     struct nn_error error = {.key = ""};
@@ -287,7 +285,7 @@ static int evaluate(const struct args *args, const struct setup *setup, struct d
     }
     if (error.text[0])
         fprintf(stderr, "warning: %s\n", error.text);
-    code = open_replica(&replica, args, setup, device, why);
+    code = open_replica(&replica, args, setup, why);
     if (code != 0)
         goto out;
     code = EXIT_OTHER;
@@ -333,11 +331,7 @@ static int run(struct args *args, char why[COMMAND_WHY_MAX])
     const bool has_config = args->second && !has_data;
     char run_config[PATH_MAX];
     struct setup setup;
-    struct device_choice device;
-    struct nn_error error;
 
-    if (device_choice_parse(&device, given.device, &error) < 0)
-        return command_misused("--device: ", error.text, why);
     if (given.samples && !given.predictions)
         return command_misused("--samples needs --predictions F.npy",
                                ": unlabelled samples cannot be scored", why);
@@ -346,6 +340,8 @@ static int run(struct args *args, char why[COMMAND_WHY_MAX])
     if (command_find_weights(args, why) != 0 ||
         (!has_config && command_find_config(args, run_config, why) != 0))
         return EXIT_USAGE;
+    if (args_check_device(args, why, COMMAND_WHY_MAX) != 0)
+        return EXIT_NOT_STARTED;
     const char *config = has_config ? args->second : run_config;
     int code = has_data ? eval_data_open(&setup, config, args)
                         : setup_test(&setup, config, args->sets, args->sets_count, args->first,
@@ -359,7 +355,7 @@ static int run(struct args *args, char why[COMMAND_WHY_MAX])
         outputs.rows = (size_t)nn_dataset_count(setup.test);
         outputs.cols = nn_model_outputs(setup.model);
         outputs.data = nn_floats(outputs.rows * outputs.cols);
-        code = evaluate(args, &setup, device, &outputs, why);
+        code = evaluate(args, &setup, &outputs, why);
         nn_matrix_free(&outputs);
     }
     setup_close(&setup);
@@ -372,14 +368,12 @@ const struct command eval_command = {
                "                       folder (default: its own test samples)\n"
                "  eval MODEL RUN.json  evaluate a model on data.test\n",
     .operands = {1, 2, "DIR, or MODEL and RUN.json"},
-    .shared = "--set --threads --json",
+    .shared = "--set --threads --device --json",
     .options = options,
     .help = "eval options:\n"
             "  --predictions F.npy  write the model's outputs, one row per sample (logits\n"
             "                       if the loss is cross_entropy or bce)\n"
             "  --samples FILE       use unlabelled samples in any data format instead\n"
-            "                       of data.test; requires --predictions\n"
-            "  --device DEVICE      compute on cpu, gpu, gpu:N, opencl, or with auto on a GPU\n"
-            "                       if that is faster (default: " DEVICE_DEFAULT ")\n",
+            "                       of data.test; requires --predictions\n",
     .run = run,
 };

@@ -218,6 +218,7 @@ def refusals() -> None:
         finish(run)
         check("computing on" not in finish(node)[1], node.log.read_text())
         one_line(finish(place.coordinator("eval", "run", *GPU, env=card(wrong_bits=1)), 3)[1], "gpu:0 .*bits")
+        one_line(finish(place.coordinator("eval", "run", "--device", "gpu:1"), 3)[1], "gpu:1: this machine has 1 card")
 
         federated.configure(place)
         run, port = listen(place, "federated", 1)
