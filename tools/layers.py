@@ -136,6 +136,7 @@ LAYERS = {
     # What the Python package computes in the caller's process.
     "python/native/":             ({"cluster/", "blocks/", "nn/include/"}, ANY),
     "python/native/predict.c":    ({"python/native/", "cluster/", "coordinator/", "nn/include/"}, ANY),
+    "python/native/cards.c":      ({"python/native/", "train/", "nn/include/"}, ANY),
     "python/native/model.c":      ({"python/native/", "cluster/", "coordinator/"}, ANY),
     "python/native/model.h":      ({"python/native/", "coordinator/"},   ANY),
     "python/native/sample_file.c": ({"python/native/", "cluster/", "coordinator/", "nn/include/"}, ANY),
@@ -223,7 +224,7 @@ DOORS = {
     "microhttpd.h": ("coordinator/listen/http.c",),
     "check.h":     ("tests/",),
     "pthread.h":   ("coordinator/listen/", "coordinator/serve/", "coordinator/inference/", "lib/src/matrix/service_link.h",
-                    "lib/src/elastic/runner.h",
+                    "lib/src/elastic/runner.h", "train/backends/opener.c",
                     "lib/src/port.c", "lib/src/stripes.c", "blocks/strip_pool.c", "blocks/model_memory.h", "python/native/",
                     "coordinator/status/board.c", "coordinator/matmul/failure.c", "coordinator/matmul/journal_writer.c",
                     "coordinator/matmul/input_hasher.c", "cluster/runtime/background.h",

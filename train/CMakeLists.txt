@@ -13,6 +13,3 @@ target_compile_definitions(train PRIVATE _GNU_SOURCE)
 target_compile_options(train PRIVATE -ffp-contract=off)
 set_source_files_properties(round_rule.c staleness.c PROPERTIES COMPILE_OPTIONS "-O3;-fno-math-errno;-fno-trapping-math")
 target_link_libraries(train PUBLIC cluster nn PRIVATE gradwire_options Threads::Threads m)
-# The programs link the GPU's recorder and that of cluster/runtime, which both define this name.
-set_property(SOURCE ${PROJECT_SOURCE_DIR}/nn/src/gpu/recorder.c ${PROJECT_SOURCE_DIR}/nn/src/gpu/program.c
-  DIRECTORY ${PROJECT_SOURCE_DIR}/nn APPEND PROPERTY COMPILE_DEFINITIONS recorder_open=gpu_recorder_open)

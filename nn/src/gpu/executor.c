@@ -205,7 +205,7 @@ static int take_device_memory(struct nn_executor *executor, struct needs *needs)
     if (err != NN_EINVAL)
         return err;
     return nn_fail(&executor->error, NN_ENOMEM, NULL,
-                   "%s has %llu MiB free, which is not enough for this model", device->name,
+                   "it has %llu MiB free, which is not enough for this model",
                    (unsigned long long)(available * sizeof(float) >> 20));
 }
 
@@ -268,7 +268,7 @@ int nn_executor_open(struct nn_executor **out, struct nn_device *device,
     struct needs needs;
 
     if (executor == NULL)
-        return nn_fail(error, NN_ENOMEM, NULL, "not enough memory to use %s", device->name);
+        return nn_fail(error, NN_ENOMEM, NULL, "the host lacks the memory to use it");
     executor->device = device;
     executor->config = *config;
     row_store_init(&executor->train, config->batch_max > 0 ? config->train : NULL,
@@ -319,7 +319,7 @@ static int record(struct nn_executor *executor, struct cached_program *entry)
     int err = program_record(&program, &executor->config, &executor->resident, &entry->shape);
 
     if (err < 0) {
-        nn_fail(&executor->error, err, NULL, "not enough memory to use %s", device->name);
+        nn_fail(&executor->error, err, NULL, "the host lacks the memory to use it");
     } else {
         assert(program.recording.end <= executor->streamed.at);
         entry->frame = program.frame;

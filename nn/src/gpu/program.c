@@ -296,7 +296,7 @@ int program_record(struct program *out, const struct nn_executor_config *config,
     struct builder b = {.config = config,
                         .resident = resident,
                         .shape = shape,
-                        .recorder = recorder_open(resident->end, resident->processors)};
+                        .recorder = recorder_new(resident->end, resident->processors)};
 
     out->recorder = b.recorder;
     if (b.recorder == NULL || take_memory(&b) < 0)

@@ -109,8 +109,7 @@ static int check(struct proof *p, bool is_right, const char *what)
     if (is_right || executor->status < 0)
         return executor->status;
     return executor_check(executor, nn_fail(&executor->error, NN_EDEVICE, NULL,
-                                            "%s computes other bits than the CPU for %s",
-                                            executor->device->name, what));
+                                            "it computes other bits than the CPU for %s", what));
 }
 
 static int prove_outputs(struct proof *p)
@@ -221,7 +220,7 @@ int nn_executor_prove(struct nn_executor *executor, const struct nn_optim *optim
         prove(&p, optim);
     } else {
         executor_check(executor, nn_fail(&executor->error, NN_ENOMEM, NULL,
-                                         "not enough memory to test %s", executor->device->name));
+                                         "the host lacks the memory to test it"));
     }
     close_proof(&p);
     return executor->status;

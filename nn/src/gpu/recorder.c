@@ -45,7 +45,7 @@ struct recorder {
     size_t settled;          /* accesses of earlier launches */
 };
 
-struct recorder *recorder_open(uint64_t first, uint32_t processors)
+struct recorder *recorder_new(uint64_t first, uint32_t processors)
 {
     struct recorder *recorder = calloc(1, sizeof *recorder);
 

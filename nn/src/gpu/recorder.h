@@ -35,7 +35,7 @@ struct grid {
 struct recorder;
 
 /* Its regions begin at `first`, which is not 0.  NULL: there is no memory. */
-struct recorder *recorder_open(uint64_t first, uint32_t processors);
+struct recorder *recorder_new(uint64_t first, uint32_t processors);
 void recorder_free(struct recorder *recorder);
 
 /* Of the device, for the choice of tiles.  No result may depend on it. */

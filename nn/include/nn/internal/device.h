@@ -71,7 +71,8 @@ int nn_executor_open(struct nn_executor **out, struct nn_device *device,
                      const struct nn_executor_config *config, struct nn_error *error);
 void nn_executor_free(struct nn_executor *executor);
 
-/* Why the last call failed. */
+/* Why the last call failed.  Like that of nn_executor_open, the text is meant to follow the name of
+ * the device. */
 const struct nn_error *nn_executor_error(const struct nn_executor *executor);
 
 /* Compares the device with the CPU on the model's part of nn_fingerprint: a synthetic leaf, and
