@@ -23,7 +23,7 @@ add_library(coordinator_core STATIC
   strategy/auto_quality.c strategy/learning.c
   strategy/round_plan.c strategy/switch.c strategy/sync.c
   train/best.c train/control.c train/coord.c train/evaluation.c train/group.c train/journal.c train/roster.c
-  train/admission.c train/link_probe.c train/link_rates.c train/throttling.c
+  train/admission.c train/card_speed.c train/link_probe.c train/link_rates.c train/throttling.c
   train/catch_up.c train/donors.c train/peer_probe.c train/shared_links.c train/topology.c
   train/placement.c train/segments.c train/service.c train/snapshot.c train/watchdog.c
   train/contributions.c train/divergence.c train/time_alone.c

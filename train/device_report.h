@@ -21,6 +21,7 @@ struct device_report {
     uint64_t memory_len, used_len; /* the device's; what this replica took when it opened */
     uint64_t busy_ns;              /* in all work since then */
     struct device_costs costs;
+    bool is_opening; /* in the background; the first work after that takes it into use */
 };
 
 /* One line for the user, when a device is taken into use or given up. */

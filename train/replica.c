@@ -129,6 +129,11 @@ int replica_open_device(struct replica *replica, struct nn_error *error)
     return device_use_open(&replica->backends.use, replica->config.was_device_proved, error);
 }
 
+void replica_consider_device(struct replica *replica)
+{
+    device_use_consider(&replica->backends.use);
+}
+
 void replica_close_device(struct replica *replica)
 {
     replica->next_bucket = 0;

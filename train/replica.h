@@ -64,6 +64,10 @@ struct replica_pace replica_pace(const struct replica *replica);
  * `error`.  `auto` decides later, by itself. */
 int replica_open_device(struct replica *replica, struct nn_error *error);
 
+/* Call it after rehearsals.  If the job is long, `auto` then starts to open its device without
+ * waiting for real steps, which a node on standby never gets. */
+void replica_consider_device(struct replica *replica);
+
 /* Continues on the CPU.  Call it before the model's constants are freed. */
 void replica_close_device(struct replica *replica);
 

@@ -10,6 +10,7 @@ void metrics_init(struct metrics *metrics)
     for (size_t i = 0; i < METRICS; i++)
         metrics->values[i] = (double)NAN;
     metrics->relayed_id = metrics->links_count = 0;
+    metrics->card[0] = '\0';
 }
 
 /* NAN passes. */
@@ -19,17 +20,23 @@ static void wire_value(struct wire_cursor *c, float *value, float max)
     wire_check(c, !(*value < 0 || *value > max));
 }
 
+static bool is_not_nul(char character)
+{
+    return character != '\0';
+}
+
 static void wire_metrics(struct wire_cursor *c, struct metrics *metrics)
 {
     for (size_t i = 0; i < METRICS; i++) {
-        const bool is_share =
-            i == METRIC_WAIT_SHARE || i == METRIC_BLOCKED_SHARE || i == METRIC_PACKET_LOSS;
+        const bool is_share = i == METRIC_WAIT_SHARE || i == METRIC_BLOCKED_SHARE ||
+                              i == METRIC_PACKET_LOSS || i == METRIC_CARD_LOAD;
         float value = (float)metrics->values[i];
 
         wire_value(c, &value, is_share ? 1 : value_max);
         metrics->values[i] = (double)value;
     }
     wire_u32(c, &metrics->relayed_id);
+    wire_string(c, metrics->card, sizeof metrics->card, 1, is_not_nul);
     if (c->is_reading && c->left <= (size_t)METRICS_LINK_LEN * METRICS_LINKS_MAX)
         metrics->links_count = (uint32_t)(c->left / METRICS_LINK_LEN);
     for (uint32_t i = 0; i < metrics->links_count; i++) {

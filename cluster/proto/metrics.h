@@ -23,13 +23,17 @@ enum metric {
     METRIC_POWER_WATTS,
     METRIC_ENERGY_JOULES,
     METRIC_BLOCKED_SHARE, /* the part of WAIT_SHARE in which it has work, but lacks data */
+    METRIC_CARD_LOAD,     /* the share of the time in which its card is busy */
+    METRIC_CARD_USED_BYTES,
+    METRIC_CARD_MEMORY_BYTES,
     METRICS
 };
 
 enum {
     METRICS_LINKS_MAX = ROUTE_FULL_MAX + 1,
     METRICS_LINK_LEN = 24,
-    METRICS_BODY_MAX = 4 * METRICS + 4 + METRICS_LINK_LEN * METRICS_LINKS_MAX
+    METRICS_CARD_MAX = 96, /* of a name, with the NUL */
+    METRICS_BODY_MAX = 4 * METRICS + 4 + METRICS_CARD_MAX + METRICS_LINK_LEN * METRICS_LINKS_MAX
 };
 
 /* The sending direction of one connection. */
@@ -41,7 +45,8 @@ struct link_metrics {
 
 struct metrics {
     double values[METRICS];
-    uint32_t relayed_id; /* a peer that it reaches only through the coordinator; 0: none */
+    uint32_t relayed_id;         /* a peer that it reaches only through the coordinator; 0: none */
+    char card[METRICS_CARD_MAX]; /* its name, in any bytes; "": the node computes on CPUs */
     uint32_t links_count;
     struct link_metrics links[METRICS_LINKS_MAX];
 };

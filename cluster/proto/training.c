@@ -132,6 +132,14 @@ static void wire_duration(struct wire_cursor *c, uint64_t *ns)
     wire_check(c, is_in_range && (float)*ns >= rounded);
 }
 
+static void wire_card_costs(struct wire_cursor *c, struct card_costs *costs)
+{
+    wire_duration(c, &costs->fixed_ns);
+    wire_duration(c, &costs->leaf_ns);
+    wire_duration(c, &costs->step_ns);
+    wire_check(c, costs->leaf_ns > 0 || (costs->fixed_ns == 0 && costs->step_ns == 0));
+}
+
 void wire_status(struct wire_cursor *c, struct status *status)
 {
     wire_bool(c, &status->has_state);
@@ -160,6 +168,9 @@ void wire_status(struct wire_cursor *c, struct status *status)
     wire_u32(c, &status->divergence_ppm);
     wire_duration(c, &status->cpu_wait_ns);
     wire_narrow(c, &status->threads, 2);
+    wire_card_costs(c, &status->card);
+    wire_duration(c, &status->series_step_ns);
+    wire_bool(c, &status->is_opening_card);
 }
 
 bool status_decode(struct status *out, const uint8_t *body, size_t len)

@@ -114,6 +114,13 @@ struct feed_request {
 
 void wire_feed_request(struct wire_cursor *c, struct feed_request *request);
 
+/* What a node's card needs, as measured when it was opened.  Zeros: the node computes on CPUs. */
+struct card_costs {
+    uint64_t fixed_ns; /* of each subtree of a share, for the copies to and from the card */
+    uint64_t leaf_ns;  /* that each leaf or virtual worker adds; not 0 */
+    uint64_t step_ns;  /* of a whole step in a series, without peers; 0: it takes no series */
+};
+
 /* STATUS: a node has done what it was asked to do.  Times and rates are 0 where not measured. */
 struct status {
     bool has_state;
@@ -130,6 +137,9 @@ struct status {
     struct span workers;                              /* whose state it holds */
     uint32_t divergence_ppm; /* the workers' distance from their mean, relative to the weights */
     uint64_t cpu_wait_ns;    /* in all steps of the RUN: its threads were ready, but had no CPU */
+    struct card_costs card;
+    uint64_t series_step_ns; /* as card.step_ns, but of the steps of the RUN */
+    bool is_opening_card;    /* in the background; its next work takes the card into use */
     uint32_t links_count;
     struct status_link {
         uint32_t id;

@@ -114,6 +114,19 @@ static void read_work(struct meter *meter, double keep, double *values)
     }
 }
 
+/* A card's work counts when it ends, so some of it may lie before the window. */
+static void read_card(struct meter *meter, double keep, double seconds, struct metrics *out)
+{
+    const struct card_usage *card = &meter->card;
+    const double busy_s = grow(&meter->card_busy_s, (double)card->busy_ns / 1e9, keep);
+    const bool has_card = card->name[0] != '\0';
+
+    memcpy(out->card, card->name, sizeof out->card);
+    out->values[METRIC_CARD_LOAD] = has_card ? ratio(fmin(busy_s, seconds), seconds) : (double)NAN;
+    out->values[METRIC_CARD_USED_BYTES] = has_card ? (double)card->used_len : (double)NAN;
+    out->values[METRIC_CARD_MEMORY_BYTES] = has_card ? (double)card->memory_len : (double)NAN;
+}
+
 void meter_read(struct meter *meter, const struct usage *usage, const struct rdt_endpoint *ep,
                 uint64_t now_ns, struct metrics *out)
 {
@@ -139,6 +152,7 @@ void meter_read(struct meter *meter, const struct usage *usage, const struct rdt
     values[METRIC_PACKET_LOSS] = packet_loss(&meter->lost, &meter->packets, &stats, keep);
     values[METRIC_POWER_WATTS] = ratio(grow(&meter->joules, usage->joules, keep), seconds);
     values[METRIC_ENERGY_JOULES] = usage->joules;
+    read_card(meter, keep, seconds, out);
     meter->read_ns = now_ns;
     meter->readings++;
 }

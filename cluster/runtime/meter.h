@@ -26,7 +26,15 @@ struct link_meter {
     struct growth seconds, bytes, packets, lost;
 };
 
+/* The card that a process computes on. */
+struct card_usage {
+    char name[METRICS_CARD_MAX]; /* "": there is none */
+    uint64_t used_len, memory_len;
+    uint64_t busy_ns; /* since it was opened */
+};
+
 struct meter {
+    struct card_usage card; /* the job keeps this up to date */
     enum meter_activity activity;
     uint64_t since_ns, read_ns;
     uint32_t readings;
@@ -34,7 +42,7 @@ struct meter {
     double flops, flops_ns, staleness, gradients;
     double steps_s[METER_STEPS];
     uint64_t steps;
-    struct growth seconds, cpu_s, joules, bytes_in, bytes_out, packets, lost;
+    struct growth seconds, cpu_s, joules, bytes_in, bytes_out, packets, lost, card_busy_s;
 };
 
 /* What the process does from now on. */
@@ -47,7 +55,7 @@ void meter_add_staleness(struct meter *meter, uint32_t steps);
 /* Once a second, and more often at first, so that short runs have metrics too. */
 bool meter_is_due(const struct meter *meter, uint64_t now_ns);
 
-/* Fills in out->values.  The caller has filled in the links.  `ep` may be NULL. */
+/* Fills in out->values and out->card.  The caller has filled in the links.  `ep` may be NULL. */
 void meter_read(struct meter *meter, const struct usage *usage, const struct rdt_endpoint *ep,
                 uint64_t now_ns, struct metrics *out);
 

@@ -61,6 +61,10 @@ static void print_status(const json_t *document)
         view_node(table, json_array_get(nodes, i), line);
         puts(line);
     }
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        view_card(json_array_get(nodes, i), line);
+        print_wrapped(line);
+    }
     for (int zone = 1, zones = view_zones_count(document); zone <= zones; zone++) {
         view_zone(document, zone, line);
         print_wrapped(line);

@@ -103,6 +103,19 @@ static void draw_nodes(const struct top *top, const json_t *nodes, int row)
     }
 }
 
+/* Of the nodes that are shown, as far as they fit above the last line.  Returns the next row. */
+static int draw_cards(const struct top *top, const json_t *nodes, int row)
+{
+    char line[VIEW_LINE_MAX];
+
+    for (int i = 0; i < top->node_rows && row < LINES - 1; i++) {
+        view_card(json_array_get(nodes, (size_t)top->first_node + (size_t)i), line);
+        if (line[0])
+            put_line(row++, A_NORMAL, line);
+    }
+    return row;
+}
+
 static void draw_events(const json_t *events, int row)
 {
     const int count = (int)json_array_size(events);
@@ -143,7 +156,8 @@ static void draw(struct top *top)
         row += plot_rows;
     }
     draw_nodes(top, nodes, row);
-    draw_events(json_object_get(top->document, "events"), row + 1 + top->node_rows);
+    row = draw_cards(top, nodes, row + 1 + top->node_rows);
+    draw_events(json_object_get(top->document, "events"), row);
     text_format(line, sizeof line, "q: quit this view");
     if (top->node_rows < count)
         text_append(line, sizeof line, "  Up, Down, PgUp, PgDn: scroll (nodes %d-%d of %d)",

@@ -18,6 +18,9 @@ static const double margin = 1.02;
 /* Only a backward pass can hide an exchange, and it cannot hide the last bucket. */
 static const double backward_part = 2.0 / 3, last_bucket_part = 1.0 / 32;
 
+/* Cards whose fixed costs differ by less than this factor are left out together. */
+static const double similar_fixed_costs = 1.1;
+
 enum { EVERY_SIZE_UP_TO = 16, BISECTIONS = 40 };
 
 /* GCC 12 for AArch64 crashes when it vectorizes a loop that reduces with fmax. */
@@ -26,11 +29,21 @@ static double larger(double a, double b)
     return a > b ? a : b;
 }
 
-static double compute_ns(const struct planner_node *node, bool alone)
+double planner_share_ns(const struct planner_node *node, uint32_t leaves, uint32_t subtrees)
 {
-    const double leaf_ns = alone && node->alone_leaf_ns > 0 ? node->alone_leaf_ns : node->leaf_ns;
+    return ceil((double)leaves / node->threads) * node->leaf_ns + node->apply_ns +
+           subtrees * node->fixed_ns;
+}
 
-    return ceil((double)node->leaves / node->threads) * leaf_ns + node->apply_ns;
+static double alone_ns(const struct planner_node *node, uint32_t leaves)
+{
+    struct planner_node alone = *node;
+
+    if (node->alone_step_ns > 0)
+        return node->alone_step_ns;
+    if (node->alone_leaf_ns > 0)
+        alone.leaf_ns = node->alone_leaf_ns;
+    return planner_share_ns(&alone, leaves, 1);
 }
 
 /* Vectors through a rank's link in its busier direction, when it has `own` of `all` partial sums.
@@ -77,7 +90,9 @@ static double latency_ns(const struct step_plan *plan, double rtt_ns)
 
 double planner_overlap_ns(const struct planner_problem *problem, const struct planner_node *node)
 {
-    return problem->overlaps ? fmin(node->overlap_ns, backward_part * compute_ns(node, false)) : 0;
+    const double share_ns = planner_share_ns(node, node->leaves, 1);
+
+    return problem->overlaps ? fmin(node->overlap_ns, backward_part * share_ns) : 0;
 }
 
 /* Two nodes that exchange directly take turns in waiting, so the mean of their overlaps counts.
@@ -215,14 +230,18 @@ static double shared_transfer_ns(const struct planner_problem *problem,
 static double slowest_compute_ns(const struct planner_problem *problem,
                                  const struct step_plan *plan)
 {
+    struct span spans[TREE_PARTS_MAX];
     double slowest_ns = 0;
 
-    for (uint32_t i = 0; i < plan->size; i++) {
-        struct planner_node node = plan->ranks[i];
+    for (uint32_t i = 0, first = 0; i < plan->size; first += plan->ranks[i++].leaves) {
+        const struct planner_node *node = &plan->ranks[i];
+        const struct span share = {first, node->leaves};
+        const uint32_t leaves = (uint32_t)larger(share.count, problem->sample_leaves);
+        const uint32_t subtrees =
+            node->fixed_ns > 0 ? (uint32_t)tree_parts(problem->leaves, share, spans) : 1;
 
-        if (node.leaves < problem->sample_leaves)
-            node.leaves = problem->sample_leaves;
-        slowest_ns = larger(slowest_ns, compute_ns(&node, plan->size == 1));
+        slowest_ns = larger(slowest_ns, plan->size == 1 ? alone_ns(node, leaves)
+                                                        : planner_share_ns(node, leaves, subtrees));
     }
     return slowest_ns;
 }
@@ -296,7 +315,8 @@ static uint32_t fill(uint32_t leaves, struct planner_node *ranks, uint32_t count
 {
     for (uint32_t i = 0; i < count; i++) {
         struct planner_node *node = &ranks[i];
-        const double fit = floor((limit_ns - node->apply_ns) / node->leaf_ns) * node->threads;
+        const double left_ns = limit_ns - node->apply_ns - node->fixed_ns;
+        const double fit = floor(left_ns / node->leaf_ns) * node->threads;
 
         node->leaves = (uint32_t)fmin(larger(fit, 1), leaves - (count - 1 - i));
         leaves -= node->leaves;
@@ -306,7 +326,7 @@ static uint32_t fill(uint32_t leaves, struct planner_node *ranks, uint32_t count
 
 static void share_by_speed(uint32_t leaves, struct planner_node *ranks, uint32_t count)
 {
-    double low = 0, high = 2 * (leaves * ranks[0].leaf_ns + ranks[0].apply_ns);
+    double low = 0, high = 2 * (leaves * ranks[0].leaf_ns + ranks[0].apply_ns + ranks[0].fixed_ns);
 
     for (int i = 0; i < BISECTIONS && count > 1; i++) {
         const double middle = (low + high) / 2;
@@ -314,6 +334,21 @@ static void share_by_speed(uint32_t leaves, struct planner_node *ranks, uint32_t
         *(fill(leaves, ranks, count, middle) == 0 ? &high : &low) = middle;
     }
     fill(leaves, ranks, count, high);
+}
+
+/* Moves the end of each share to the nearest multiple of the granule. */
+static void round_shares(uint32_t leaves, struct step_plan *plan, uint32_t granule)
+{
+    for (uint32_t i = 0, fair_end = 0, first = 0; i < plan->size; i++) {
+        const uint32_t later_ranks = plan->size - 1 - i;
+
+        fair_end += plan->ranks[i].leaves;
+        const double rounded_end = round((double)fair_end / granule) * granule;
+        const double end = fmin(larger(rounded_end, first + 1), leaves - later_ranks);
+
+        plan->ranks[i].leaves = (later_ranks == 0 ? leaves : (uint32_t)end) - first;
+        first += plan->ranks[i].leaves;
+    }
 }
 
 /*
@@ -499,6 +534,27 @@ static void try_rounded_shares(const struct planner_problem *problem, struct ste
     }
 }
 
+static double largest_fixed_ns(const struct planner_node *nodes, uint32_t count)
+{
+    double fixed_ns = 0;
+
+    for (uint32_t i = 0; i < count; i++)
+        fixed_ns = larger(fixed_ns, nodes[i].fixed_ns);
+    return fixed_ns;
+}
+
+/* A card pays its fixed cost for each subtree, so fewer subtrees may be worth a less even load. */
+static void try_coarse_shares(const struct planner_problem *problem, struct step_plan *plan,
+                              bool is_flat, struct step_plan *best)
+{
+    for (uint32_t granule = 2; granule * plan->size <= problem->leaves; granule *= 2) {
+        share_by_speed(problem->leaves, plan->ranks, plan->size);
+        round_shares(problem->leaves, plan, granule);
+        if (margin * slowest_compute_ns(problem, plan) < best->step_ns)
+            try_schedules(problem, plan, is_flat, best);
+    }
+}
+
 static void try_nodes(const struct planner_problem *problem, const struct planner_node *nodes,
                       uint32_t count, struct step_plan *best)
 {
@@ -523,6 +579,8 @@ static void try_nodes(const struct planner_problem *problem, const struct planne
         try_rounded_shares(problem, &plan, false, best);
     share_by_speed(problem->leaves, plan.ranks, count);
     try_schedules(problem, &plan, is_flat, best);
+    if (count > 1 && largest_fixed_ns(nodes, count) > 0)
+        try_coarse_shares(problem, &plan, is_flat, best);
 }
 
 /* Tries the first nodes of the list, in several numbers. */
@@ -560,19 +618,61 @@ static void try_places(const struct planner_problem *problem, struct planner_nod
     }
 }
 
-void planner_choose(const struct planner_problem *problem, struct planner_node *nodes,
-                    uint32_t count, struct step_plan *out)
+static void try_orders(const struct planner_problem *problem, struct planner_node *nodes,
+                       uint32_t count, struct step_plan *best)
 {
     int (*const orders[])(const void *, const void *) = {by_speed, by_least_rate, by_rtt};
     const bool has_places = plan_layout_run(nodes, count, LAYOUT_HOST) < count;
 
-    out->size = 0;
     if (has_places && !problem->use_all_nodes)
-        try_places(problem, nodes, count, out);
+        try_places(problem, nodes, count, best);
     for (size_t order = 0; order < sizeof orders / sizeof *orders; order++) {
         qsort(nodes, count, sizeof *nodes, orders[order]);
-        try_sizes(problem, nodes, count, out);
+        try_sizes(problem, nodes, count, best);
     }
+}
+
+/* A card's time alone does not follow from its speed with peers, so no order would find it. */
+static void try_lone_cards(const struct planner_problem *problem, const struct planner_node *nodes,
+                           uint32_t count, struct step_plan *best)
+{
+    const struct planner_node *fastest = NULL;
+
+    for (const struct planner_node *node = nodes; node < nodes + count; node++)
+        if (node->alone_step_ns > 0 && (!fastest || node->alone_step_ns < fastest->alone_step_ns))
+            fastest = node;
+    if (fastest)
+        try_sizes(problem, fastest, 1, best);
+}
+
+/* Moves the cards with the largest fixed costs to the end, and counts the nodes before them. */
+static uint32_t without_costliest(struct planner_node *nodes, uint32_t count)
+{
+    const double limit_ns = largest_fixed_ns(nodes, count) / similar_fixed_costs;
+    uint32_t kept = 0;
+
+    for (uint32_t i = 0; i < count; i++) {
+        const struct planner_node node = nodes[i];
+
+        if (node.fixed_ns < limit_ns) {
+            nodes[i] = nodes[kept];
+            nodes[kept++] = node;
+        }
+    }
+    return kept;
+}
+
+/* The order by speed counts only the time for a leaf.  A card with a large fixed cost may then lead
+ * every candidate and spoil it, so the search is repeated without such cards. */
+void planner_choose(const struct planner_problem *problem, struct planner_node *nodes,
+                    uint32_t count, struct step_plan *out)
+{
+    out->size = 0;
+    if (!problem->use_all_nodes)
+        try_lone_cards(problem, nodes, count, out);
+    do
+        try_orders(problem, nodes, count, out);
+    while (!problem->use_all_nodes && (count = without_costliest(nodes, count)) > 0);
     if (problem->schedule != ROUTE_RING && !plan_layout_is_flat(out->ranks, out->size)) {
         struct step_plan plan = *out;
 

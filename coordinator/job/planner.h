@@ -24,6 +24,10 @@ struct planner_node {
     uint32_t leaves;   /* its share, in a plan */
     double overlap_ns; /* at the end of its share, in which it can already send */
 
+    /* These two are 0 for CPUs. */
+    double fixed_ns;      /* of a card, for each subtree of its share */
+    double alone_step_ns; /* of a card without peers, which keeps the whole step on the card */
+
     /* The rest is zero if no link is shared by some nodes but not by all. */
     uint16_t place[LAYOUT_LEVELS]; /* numbers of its host and zone, each below LAYOUT_RANKS_MAX */
     double shared_bytes_per_s[LAYOUT_LEVELS]; /* of the links of those; 0: they are no limit */
@@ -60,6 +64,9 @@ struct step_plan {
     double step_ns;
     struct planner_node ranks[ROUTE_RANKS_MAX];
 };
+
+/* The time for a share that consists of so many subtrees, with peers and with the optimizer. */
+double planner_share_ns(const struct planner_node *node, uint32_t leaves, uint32_t subtrees);
 
 /* The overlap that a node has with its share. */
 double planner_overlap_ns(const struct planner_problem *problem, const struct planner_node *node);

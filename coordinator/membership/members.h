@@ -70,7 +70,8 @@ struct member_plan {
         STANDBY_NETWORK,
         STANDBY_LATE,
         STANDBY_DONE,
-        STANDBY_NO_STAGE
+        STANDBY_NO_STAGE,
+        STANDBY_CARD /* a card is faster alone than with any peer */
     } standby;
     uint64_t rate_bps;        /* bytes a second while it sends; 0: unknown */
     enum growth_limit growth; /* of the view in which it is active */

@@ -473,6 +473,11 @@ static bool explain_standby(const struct status_model *model, struct bottleneck 
                     "%s on standby, too slow for even the smallest share of a step; look for other "
                     "load there, or raise %s.",
                     who, model->is_group ? "batch" : "train.batch");
+    } else if (node->plan.standby == STANDBY_CARD) {
+        text_format(blame(out, "compute", NULL), cap,
+                    "%s on standby because one card is faster alone than with peers; sharing needs "
+                    "a larger train.batch.",
+                    who);
     } else if (node->plan.standby == STANDBY_LATE) {
         text_format(blame(out, "slow_node", node), cap,
                     "%s on standby after holding up the group; events.log has the cause.", who);

@@ -42,6 +42,16 @@ static json_t *split_json(struct time_split split)
                      "waiting", rough(split.waiting));
 }
 
+static void add_card(json_t *node, const struct metrics *metrics)
+{
+    const double *values = metrics->values;
+
+    json_object_set_new(node, "card", string(metrics->card));
+    json_object_set_new(node, "card_load", rough(values[METRIC_CARD_LOAD]));
+    json_object_set_new(node, "card_used_bytes", rough(values[METRIC_CARD_USED_BYTES]));
+    json_object_set_new(node, "card_memory_bytes", rough(values[METRIC_CARD_MEMORY_BYTES]));
+}
+
 static json_t *node_json(const struct status_node *node, struct time_split split)
 {
     static const char *const states[] = {"joining",  "active", "standby",
@@ -68,6 +78,8 @@ static json_t *node_json(const struct status_node *node, struct time_split split
     for (size_t i = 0; i < sizeof keys / sizeof *keys; i++)
         json_object_set_new(out, keys[i], rough(node->metrics.values[i]));
     json_object_set_new(out, "split", split_json(split));
+    if (node->metrics.card[0])
+        add_card(out, &node->metrics);
     if (node->plan.zone > 0 && node->state < NODE_LEFT) {
         json_object_set_new(out, "host", number(node->plan.host));
         json_object_set_new(out, "zone", number(node->plan.zone));

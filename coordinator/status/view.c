@@ -178,6 +178,20 @@ void view_node(struct view_table table, const json_t *node, char out[VIEW_LINE_M
     }
 }
 
+void view_card(const json_t *node, char out[VIEW_LINE_MAX])
+{
+    const char *card = status_text(node, "card"), *state = status_text(node, "state");
+    const double gib = 1 << 30;
+
+    out[0] = '\0';
+    if (!card[0] || strcmp(state, "left") == 0 || strcmp(state, "lost") == 0)
+        return;
+    text_format(out, VIEW_LINE_MAX, "%s: %s", status_text(node, "name"), card);
+    append_known(out, ", memory ", status_number(node, "card_used_bytes") / gib, 2, "");
+    append_known(out, " of ", status_number(node, "card_memory_bytes") / gib, 1, " GiB");
+    append_known(out, ", load ", 100 * status_number(node, "card_load"), 0, " %");
+}
+
 /* 0: the node is not in the layout. */
 static int place_of(const json_t *nodes, size_t idx, const char *level)
 {

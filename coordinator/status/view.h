@@ -22,6 +22,10 @@ struct view_table view_table(const struct json_t *document, int width);
 /* `node` NULL: the heading. */
 void view_node(struct view_table table, const struct json_t *node, char out[VIEW_LINE_MAX]);
 
+/* "n1: gpu:0 (NVIDIA H200), memory 0.41 of 139.8 GiB, load 97 %".  "": the node has no card, or is
+ * gone. */
+void view_card(const struct json_t *node, char out[VIEW_LINE_MAX]);
+
 /* The number of zones to list.  0: the nodes share one host, or each has its own in one zone. */
 int view_zones_count(const struct json_t *document);
 

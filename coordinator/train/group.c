@@ -78,28 +78,64 @@ static double throttling_of(const struct group *group, const struct roster_node 
     return throttling_factor(&node->measured.throttling, group->roster->members->now);
 }
 
-static struct planner_node describe(const struct group *group, const struct roster_node *node)
+static bool has_card(const struct roster_node *node)
+{
+    return card_speed_has_card(&node->measured.card);
+}
+
+static uint32_t lanes_of(const struct group *group, const struct roster_node *node)
+{
+    return group->rounds ? 1 : roster_threads(node);
+}
+
+static struct planner_node describe_card(const struct card_speed *card)
+{
+    const struct card_costs costs = card_speed_costs(card);
+
+    return (struct planner_node){.threads = 1,
+                                 .leaf_ns = (double)costs.leaf_ns,
+                                 .alone_leaf_ns = (double)costs.leaf_ns,
+                                 .apply_ns = card->apply_ns,
+                                 .fixed_ns = (double)costs.fixed_ns,
+                                 .alone_step_ns = (double)costs.step_ns};
+}
+
+static struct planner_node describe_cpus(const struct group *group, const struct roster_node *node)
 {
     const struct measurements *measured = &node->measured;
     const bool is_untried = measured->apply_ns == 0;
-    const double throttling = throttling_of(group, node);
     const double alone_leaf_ns = measured->has_real_alone_leaf
                                      ? (double)measured->alone_leaf_ns
                                      : from_rehearsal(group, measured->alone_leaf_ns);
-    struct planner_node out = {.id = node->member->id,
-                               .threads = group->rounds ? 1 : roster_threads(node),
+    struct planner_node out = {.threads = lanes_of(group, node),
                                .leaf_ns = expected_leaf_ns(group, measured),
-                               .apply_ns = (double)node->measured.apply_ns,
-                               .rtt_ns = node->measured.rtt_ns,
-                               .rate_bps = link_rates_of(&group->rates, node)};
+                               .apply_ns = (double)measured->apply_ns};
 
     if (is_untried)
         out.apply_ns = group->apply_per_rehearsal * (double)measured->leaf_ns;
     if (!group->may_swap && is_untried && out.leaf_ns < rehearsal_error * group->fastest_leaf_ns)
         out.leaf_ns = group_assumed_leaf_ns(group, node);
     out.alone_leaf_ns = fmin(out.leaf_ns, fmax(alone_leaf_ns, out.leaf_ns / contention_max));
-    if (node->status.step < group->step)
-        out.alone_leaf_ns *= group->may_swap ? worth_a_trial : worth_a_swap;
+    return out;
+}
+
+static struct planner_node describe(const struct group *group, const struct roster_node *node)
+{
+    const double throttling = throttling_of(group, node);
+    struct planner_node out =
+        has_card(node) ? describe_card(&node->measured.card) : describe_cpus(group, node);
+
+    out.id = node->member->id;
+    out.rtt_ns = node->measured.rtt_ns;
+    out.rate_bps = link_rates_of(&group->rates, node);
+    if (node->status.step < group->step) {
+        const double gain = group->may_swap ? worth_a_trial : worth_a_swap;
+
+        out.alone_leaf_ns *= gain;
+        out.alone_step_ns *= gain;
+    }
+    out.fixed_ns *= throttling;
+    out.alone_step_ns *= throttling;
     out.leaf_ns *= throttling;
     out.alone_leaf_ns *= throttling;
     out.apply_ns *= throttling;
@@ -268,6 +304,24 @@ static const char *slow_link_text(const struct group *group, const struct roster
     return group->problem.medium_bps > 0 ? " on a shared medium" : "";
 }
 
+/* Whether the plan is one card, and a share with peers would take it longer than a step alone. */
+static bool is_card_fastest_alone(const struct group *group)
+{
+    const struct planner_node *card = group->plan.ranks;
+
+    return group->plan.size == 1 && !group->has_workers && card->alone_step_ns > 0 &&
+           worthwhile * planner_share_ns(card, 1, 1) >= card->alone_step_ns;
+}
+
+/* For the smallest share. */
+static double one_leaf_ns(const struct group *group, const struct roster_node *node)
+{
+    const struct planner_node card = describe_card(&node->measured.card);
+    const double cpus_ns = (double)(node->measured.leaf_ns + node->measured.apply_ns);
+
+    return throttling_of(group, node) * (has_card(node) ? planner_share_ns(&card, 1, 1) : cpus_ns);
+}
+
 static void log_standby(const struct group *group, const struct roster_node *node,
                         const char *reason)
 {
@@ -275,17 +329,24 @@ static void log_standby(const struct group *group, const struct roster_node *nod
     const char *unit = group->rounds ? "worker" : "leaf";
     const char *finer =
         group->rounds ? "raise train.workers" : "lower train.leaf or raise train.batch";
-    const double median_ms = (double)(node->measured.leaf_ns + node->measured.apply_ns) / 1e6;
     const double compute_ms = group->plan.compute_ns / 1e6,
-                 leaf_ms = throttling_of(group, node) * median_ms;
+                 leaf_ms = one_leaf_ns(group, node) / 1e6;
     char why[ACTION_TEXT_MAX];
 
     node->member->plan.standby = STANDBY_SURPLUS;
     if (group->has_workers)
         text_format(why, sizeof why, "%s", reason ? reason : surplus);
-    else if (group->plan.size == group->problem.leaves)
+    else if (group->plan.size == group->problem.leaves && !is_card_fastest_alone(group))
         text_format(why, sizeof why, "every %s already has a node; to use it, %s", unit, finer);
-    else if (leaf_ms * worthwhile >= compute_ms) {
+    else if (is_card_fastest_alone(group)) {
+        node->member->plan.standby = STANDBY_CARD;
+        text_format(
+            why, sizeof why,
+            "the card of %s takes a step in %.3g ms alone, and would need at least %.3g ms with "
+            "peers; to use it, raise train.batch",
+            group_rank(group, 0)->member->name, compute_ms,
+            planner_share_ns(group->plan.ranks, 1, 1) / 1e6);
+    } else if (leaf_ms * worthwhile >= compute_ms) {
         node->member->plan.standby = STANDBY_SLOW;
         text_format(why, sizeof why,
                     "it needs %.3g ms for one %s and the others finish in %.3g ms; to use it, %s",
@@ -385,9 +446,22 @@ static double trial_budget_ns(const struct group *group)
 {
     const double step_ns = group->last_step_ns > 0
                                ? group->last_step_ns * (1 - group->sample_wait_share)
-                               : group->fastest_leaf_ns * group->problem.leaves;
+                               : group->fastest_step_ns;
 
     return trial_share * (double)(group->steps - group->step) * step_ns - group->lost_ns;
+}
+
+static void note_fastest(struct group *group, const struct roster_node *node)
+{
+    const struct card_costs card = card_speed_costs(&node->measured.card);
+    const double leaf_ns =
+        has_card(node) ? (double)card.leaf_ns : expected_leaf_ns(group, &node->measured);
+    const double step_ns =
+        card.step_ns > 0 ? (double)card.step_ns : leaf_ns * group->problem.leaves;
+
+    if (!has_card(node))
+        group->fastest_leaf_ns = fmin(group->fastest_leaf_ns, leaf_ns);
+    group->fastest_step_ns = fmin(group->fastest_step_ns, step_ns);
 }
 
 uint32_t group_survey(struct group *group, uint64_t step)
@@ -396,7 +470,7 @@ uint32_t group_survey(struct group *group, uint64_t step)
 
     topology_update(&group->topology, step);
     group->step = step;
-    group->fastest_leaf_ns = (double)INFINITY;
+    group->fastest_leaf_ns = group->fastest_step_ns = (double)INFINITY;
     group->problem.rates_unknown = false;
     for (struct roster_node *node = NULL; (node = roster_next(group->roster, node));) {
         if (!roster_is_available(node))
@@ -407,8 +481,7 @@ uint32_t group_survey(struct group *group, uint64_t step)
 
             node->measured.rtt_ns = i == 0 ? rtt_ns : fmin(node->measured.rtt_ns, rtt_ns);
         }
-        group->fastest_leaf_ns =
-            fmin(group->fastest_leaf_ns, expected_leaf_ns(group, &node->measured));
+        note_fastest(group, node);
         group->problem.rates_unknown |=
             node->measured.rate_bps == 0 && group->problem.vector_bytes >= RATE_BYTES_MIN;
     }
@@ -425,9 +498,13 @@ void group_keep_plan(struct group *group, const char *standby)
 {
     log_relays(group);
     for (struct roster_node *node = NULL; (node = roster_next(group->roster, node));) {
+        const bool is_for_card = node->member->plan.standby == STANDBY_CARD;
+        const bool has_reason = node->on_standby && is_for_card == is_card_fastest_alone(group);
+
         /* A node is not told why it stands by until its link to the others has been measured. */
-        if (roster_is_available(node) && node->view != group->view && !node->on_standby &&
-            (standby || !node->peer_probe.is_wanted || group_defers_probes(group))) {
+        if (roster_is_available(node) && node->view != group->view && !has_reason &&
+            (standby || is_card_fastest_alone(group) || !node->peer_probe.is_wanted ||
+             group_defers_probes(group))) {
             log_standby(group, node, standby);
             node->on_standby = true;
         }
@@ -494,7 +571,7 @@ double group_remaining_ns(const struct group *group)
     double step_ns = group->step_ns > 0 ? group->step_ns : group->plan.step_ns;
 
     if (group->plan.size == 0)
-        step_ns = group->fastest_leaf_ns * group->problem.leaves;
+        step_ns = group->fastest_step_ns;
     return (double)(group->steps - group->step) * step_ns;
 }
 
@@ -633,7 +710,8 @@ static void measure_feed(struct group *group, uint64_t elapsed_ns)
 /* The least ratio counts, or a node that has slowed down would make the others look slow. */
 static void calibrate_rehearsals(struct group *group, const struct measurements *alone)
 {
-    if (alone->includes_waits || alone->rehearsal_ns == 0 || alone->apply_ns == 0)
+    if (alone->includes_waits || alone->rehearsal_ns == 0 || alone->apply_ns == 0 ||
+        card_speed_has_card(&alone->card))
         return;
     const double ratio = (double)alone->leaf_ns / (double)alone->rehearsal_ns;
 
@@ -642,6 +720,30 @@ static void calibrate_rehearsals(struct group *group, const struct measurements 
     group->leaf_per_rehearsal = fmin(ratio, rehearsal_error);
     group->apply_per_rehearsal =
         group->leaf_per_rehearsal * (double)alone->apply_ns / (double)alone->leaf_ns;
+}
+
+/* Steps that have waited for their samples would make a card look slow. */
+static void measure_cards(const struct group *group)
+{
+    struct span parts[TREE_PARTS_MAX];
+
+    for (uint32_t rank = 0, first = 0; rank < group->plan.size;
+         first += group->plan.ranks[rank++].leaves) {
+        struct roster_node *node = group_rank(group, rank);
+        const struct span share = {first, group->plan.ranks[rank].leaves};
+
+        if (!node || !has_card(node) || node->measured.includes_waits)
+            continue;
+        struct timed_share timed = {group->problem.leaves, 1, lanes_of(group, node)};
+
+        if (group->has_workers) {
+            card_speed_on_segment(&node->measured.card, &node->status, timed);
+            continue;
+        }
+        timed.leaves = share.count;
+        timed.subtrees = (uint32_t)tree_parts(group->problem.leaves, share, parts);
+        card_speed_on_steps(&node->measured.card, &node->status, timed);
+    }
 }
 
 /* Counts what the first steps after a change took beyond the time of the plan before. */
@@ -671,6 +773,7 @@ void group_on_run_done(struct group *group, uint32_t steps, uint64_t elapsed_ns)
     group->problem.medium_bps = group->rates.medium_bps; /* or the correction would count it too */
     measure_sample_wait(group, elapsed_ns);
     measure_feed(group, elapsed_ns);
+    measure_cards(group);
     if (group->plan.size == 1 && !group->has_workers && group_rank(group, 0))
         calibrate_rehearsals(group, &group_rank(group, 0)->measured);
     if (group->plan.size == 1 || group->has_workers || !refresh(group))
@@ -700,6 +803,14 @@ void group_forget_links(struct group *group)
         forget_link(node);
 }
 
+/* A node takes a card into use only with its next work, and one outside the plan has none. */
+static void measure_opening_cards(struct group *group, uint64_t step)
+{
+    for (struct roster_node *node = NULL; (node = roster_next(group->roster, node));)
+        if (node->status.is_opening_card && node->request == 0 && node->view != group->view)
+            roster_halt_in_background(group->roster, node, step, HALT_MEASURE);
+}
+
 void group_retry_standby(struct group *group, uint64_t step, uint64_t load_ns)
 {
     const uint64_t now = group->roster->members->now;
@@ -707,6 +818,7 @@ void group_retry_standby(struct group *group, uint64_t step, uint64_t load_ns)
         TRIAL_STEPS * fmax(group->trial_ns - group->step_ns, 0) + 2 * (double)load_ns;
     const double cost_ns = fmax(expected_ns, group->lost_ns);
 
+    measure_opening_cards(group, step);
     if (group->plan.size == group->roster->members->able || group->retried_ns == 0)
         group->retried_ns = now;
     if ((double)(now - group->retried_ns) <

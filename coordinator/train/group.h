@@ -33,7 +33,8 @@ struct group {
     double step_ns;       /* measured; 0: not yet */
     double trial_ns;      /* the slowest step measured since standby nodes were last reconsidered */
     uint64_t step;        /* that is being planned */
-    double fastest_leaf_ns; /* of the available nodes */
+    double fastest_leaf_ns; /* of the available nodes without a card */
+    double fastest_step_ns; /* a first guess at the time of the fastest available node alone */
     /* A node's real times over that of its rehearsal.  0: no node has trained alone. */
     double leaf_per_rehearsal, apply_per_rehearsal;
     double last_step_ns; /* measured, with this plan or an earlier one; 0: not yet */

@@ -26,6 +26,23 @@ static double rtt_ns(const struct group *group, const struct roster_node *node)
                                         : group_peer_rtt_ns(group, node);
 }
 
+/* Until a card has had a worker, it is taken to be as fast as in a series. */
+static double worker_step_ns(const struct group *group, const struct roster_node *node,
+                             const struct planner_node *described)
+{
+    const struct card_speed *card = &node->measured.card;
+    double leaf_ns = described->leaf_ns;
+
+    if (card->worker_step_ns > 0)
+        return card->worker_step_ns;
+    if (described->alone_step_ns > 0)
+        return (double)card_speed_costs(card).step_ns;
+    if (!card_speed_has_card(card) && node->measured.apply_ns == 0 &&
+        leaf_ns < rehearsal_error * group->fastest_leaf_ns)
+        leaf_ns = group_assumed_leaf_ns(group, node);
+    return leaf_ns * ceil((double)group->problem.leaves / described->threads);
+}
+
 /* Describes the available nodes in group->nodes, fastest first and without workers, as if a
  * step had one leaf. */
 static uint32_t survey(struct group *group, uint64_t step)
@@ -35,9 +52,7 @@ static uint32_t survey(struct group *group, uint64_t step)
     for (struct planner_node *at = group->nodes; at < group->nodes + count; at++) {
         const struct roster_node *node = roster_by_id(group->roster, at->id);
 
-        if (node->measured.apply_ns == 0 && at->leaf_ns < rehearsal_error * group->fastest_leaf_ns)
-            at->leaf_ns = group_assumed_leaf_ns(group, node);
-        at->leaf_ns *= ceil((double)group->problem.leaves / at->threads);
+        at->leaf_ns = worker_step_ns(group, node, at);
         at->threads = 1;
         at->rtt_ns = rtt_ns(group, node);
         at->rate_bps = link_rates_of(&group->rates, node);
@@ -72,6 +87,9 @@ struct conditions placement_survey(struct group *group, uint64_t step, uint32_t 
     double best_ns = (double)INFINITY;
 
     out.alone_ns = step_ns(group->nodes);
+    for (uint32_t i = 0; i < out.nodes; i++)
+        if (group->nodes[i].alone_step_ns > 0)
+            out.alone_ns = fmin(out.alone_ns, group->nodes[i].alone_step_ns);
     for (uint32_t count = 1; count <= 2 * out.nodes && count <= workers_max; count++) {
         add_worker(group->nodes, out.nodes, count - 1, group->problem.use_all_nodes);
         const double shared_ns = slowest_ns(group->nodes, out.nodes, count);

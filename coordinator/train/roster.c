@@ -309,6 +309,20 @@ static void note_leaf(struct roster_node *node, const struct status *status, uin
     }
 }
 
+/* The times from before a change say nothing about those after it. */
+static void note_card(const struct roster *roster, struct roster_node *node,
+                      const struct status *status)
+{
+    struct measurements *measured = &node->measured;
+    const struct timed_share worker = {.leaves = 1, .subtrees = 1, .lanes = 1};
+    const struct timed_share step = {roster->step_leaves, 1, roster_threads(node)};
+
+    if (card_speed_on_status(&measured->card, status))
+        measured->apply_ns = measured->alone_leaf_ns = measured->rehearsal_ns = 0;
+    if (status->leaves == 0)
+        card_speed_on_rehearsal(&measured->card, status, step.leaves > 0 ? step : worker);
+}
+
 /* With peers, a node also waits for a CPU whenever a message wakes it.  Such steps therefore serve
  * only to see whether a throttled node has recovered. */
 static void note_throttling(struct roster *roster, struct roster_node *node,
@@ -347,6 +361,7 @@ bool roster_on_status(struct roster *roster, struct roster_node *node, const str
         node->fetch_at != node->fetch_end)
         return false;
     note_threads(roster, node, &status);
+    note_card(roster, node, &status);
     note_leaf(node, &status, input->head.status.sample_wait_ns);
     note_throttling(roster, node, &status);
     if (node->request == MSG_RUN) {

@@ -10,6 +10,7 @@
 #include <cluster/proto/training.h>
 #include <cluster/runtime/echo.h>
 #include <coordinator/membership/members.h>
+#include <coordinator/train/card_speed.h>
 #include <coordinator/train/node_work.h>
 #include <coordinator/train/throttling.h>
 
@@ -32,6 +33,7 @@ struct measurements {
     double rtt_ns;                        /* to its nearest peer when it last had any */
     double uplink_bps;                    /* bytes a second to and from the coordinator */
     struct throttling throttling;
+    struct card_speed card; /* with a card, plans follow this instead of the times above */
 
     /* The best path to a different node that a probe has found (peer_probe.h). */
     struct peer_path {
@@ -162,6 +164,7 @@ struct roster {
     struct roster_node nodes[MEMBERS_MAX]; /* by member index */
     uint32_t awaited;                      /* requests that the run waits for */
     bool waits_for_stragglers; /* the bits of a ring, or a worker's state, depend on them */
+    uint32_t step_leaves;      /* that a card rehearses; 0: leaves are virtual workers */
     uint32_t saved_workers;    /* virtual workers whose state is part of a snapshot */
     struct coord_node *rows;   /* every node that has ever been ready */
     size_t rows_count;

@@ -66,6 +66,7 @@ static void close_job(void *state)
     pieces_close(&site->incoming);
     pieces_close(&site->schema);
     constants_close(&site->constants);
+    site->uplink->meter.card = (struct card_usage){.name = ""};
 }
 
 static enum pieces_status on_setup(void *state, const struct input *input)
@@ -243,7 +244,7 @@ static struct node_job_error on_computed(void *state, const struct input *input)
     struct site *site = state;
     struct meter *meter = &site->uplink->meter;
 
-    engine_log_device(&site->learner.engine, site->uplink->out);
+    engine_note_device(&site->learner.engine, site->uplink);
     if (site->err < 0)
         return error_of(site);
     if (site->job.kind == JOB_GRADIENT)

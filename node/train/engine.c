@@ -398,13 +398,34 @@ void engine_keep_best(const struct engine *engine)
         replica_keep_best(engine->replica);
 }
 
-void engine_log_device(const struct engine *engine, struct actions *out)
+void engine_note_device(const struct engine *engine, struct uplink *uplink)
 {
+    const struct device_report report =
+        engine->replica ? replica_report(engine->replica) : (struct device_report){.name = ""};
+    struct card_usage *card = &uplink->meter.card;
     const struct device_notice *notice;
 
     while (engine->replica && (notice = replica_next_notice(engine->replica)))
-        actions_event(out, notice->is_warning ? EVENT_WARNING_TEXT : EVENT_NOTE, "%s",
+        actions_event(uplink->out, notice->is_warning ? EVENT_WARNING_TEXT : EVENT_NOTE, "%s",
                       notice->text);
+    *card = (struct card_usage){
+        .used_len = report.used_len, .memory_len = report.memory_len, .busy_ns = report.busy_ns};
+    text_format(card->name, sizeof card->name, "%s", report.name);
+}
+
+/* Each virtual worker is a series of its own, so rounds have no fixed cost. */
+struct card_costs engine_card_costs(const struct engine *engine)
+{
+    const struct device_report report = replica_report(engine->replica);
+    const struct device_costs *costs = &report.costs;
+
+    if (!report.name[0])
+        return (struct card_costs){.leaf_ns = 0};
+    if (engine->schedule.workers == 0)
+        return (struct card_costs){costs->fixed_ns, costs->leaf_ns + 1, costs->step_ns};
+    const uint64_t steps = schedule_work(&engine->schedule, 0, 0).steps;
+
+    return (struct card_costs){.leaf_ns = costs->series_ns + steps * costs->step_ns + 1};
 }
 
 void engine_send_reports(struct engine *engine, struct uplink *uplink, uint64_t first)

@@ -68,8 +68,12 @@ bool engine_holds(const struct engine *engine, uint64_t step);
 /* Call before the weights change: keeps them if they are the best so far. */
 void engine_keep_best(const struct engine *engine);
 
-/* Logs that a device has been taken into use or given up.  Call it after every job. */
-void engine_log_device(const struct engine *engine, struct actions *out);
+/* Logs that a device has been taken into use or given up, and passes its use to the meter.  Call it
+ * after every job. */
+void engine_note_device(const struct engine *engine, struct uplink *uplink);
+
+/* Those of the device in use, for the planner. */
+struct card_costs engine_card_costs(const struct engine *engine);
 
 /* Sends the results of the steps from `first` on, which it must still remember. */
 void engine_send_reports(struct engine *engine, struct uplink *uplink, uint64_t first);

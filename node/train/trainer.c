@@ -77,6 +77,7 @@ static void close_job(void *state)
     executor_close(&trainer->executor);
     follower_close(&trainer->follower);
     engine_close(&trainer->engine);
+    trainer->uplink->meter.card = (struct card_usage){.name = ""};
     constants_close(&trainer->constants);
     free(trainer->results);
 }
@@ -120,7 +121,7 @@ static struct body_ready start(void *state)
     actions_event(trainer->uplink->out, EVENT_JOINED,
                   "run=%016" PRIx64 " train_data=%s test_data=%s", trainer->uplink->run_id,
                   ready.has_train ? "own" : "sent", ready.has_test ? "own" : "sent");
-    engine_log_device(engine, trainer->uplink->out);
+    engine_note_device(engine, trainer->uplink);
     return ready;
 }
 
@@ -229,10 +230,24 @@ static uint64_t rehearsals_per_leaf(const struct engine *engine)
            ((schedule_pieces_max(schedule) + threads - 1) / threads);
 }
 
+/* A card rehearses a gradient with its copies, which the steps of a virtual worker do not need. */
+static uint64_t rehearsed_leaf_ns(const struct trainer *trainer, uint64_t busy_ns)
+{
+    const struct engine *engine = &trainer->engine;
+    const struct device_costs costs = replica_report(engine->replica).costs;
+    const uint64_t expected_ns =
+        costs.fixed_ns + schedule_pieces_max(&engine->schedule) * costs.leaf_ns;
+
+    if (engine->schedule.workers == 0 || expected_ns == 0)
+        return (busy_ns / trainer->rehearsed_leaves + 1) * rehearsals_per_leaf(engine);
+    const double slowdown = (double)busy_ns / (double)expected_ns;
+
+    return (uint64_t)(slowdown * (double)engine_card_costs(engine).leaf_ns) + 1;
+}
+
 static void on_rehearsed(struct trainer *trainer, uint64_t busy_ns)
 {
-    const uint64_t leaf_ns =
-        (busy_ns / trainer->rehearsed_leaves + 1) * rehearsals_per_leaf(&trainer->engine);
+    const uint64_t leaf_ns = rehearsed_leaf_ns(trainer, busy_ns);
     const uint64_t repeats =
         trainer->rehearsals < REHEARSALS_MAX ? REHEARSALS_MAX - 1 - trainer->rehearsals : 0;
 
@@ -242,6 +257,8 @@ static void on_rehearsed(struct trainer *trainer, uint64_t busy_ns)
         repeats > 1 ? (trainer->measured_ns * (repeats - 1) + leaf_ns) / repeats : leaf_ns;
     if (busy_ns >= short_rehearsal_ns)
         trainer->rehearsals = 0;
+    if (trainer->rehearsals == 0)
+        replica_consider_device(trainer->engine.replica);
 }
 
 /* Requests the next ones that are missing. */
@@ -264,7 +281,7 @@ static struct node_job_error on_computed(void *state, const struct input *input)
     const struct job *done = input->job;
     const uint32_t repeats = done->kind == JOB_MEASURE ? trainer->rehearsed_leaves : 1;
 
-    engine_log_device(&trainer->engine, trainer->uplink->out);
+    engine_note_device(&trainer->engine, trainer->uplink);
     if ((done->kind == JOB_GRADIENT || done->kind == JOB_MEASURE) && done->samples > 0)
         meter_add_work(&trainer->uplink->meter,
                        done->samples * repeats * nn_model_flops(trainer->engine.model),
@@ -447,6 +464,8 @@ static void send_status(struct trainer *trainer)
     status.workers = engine->workers.span;
     if (trainer->request.kind == MSG_HALT && engine_remembers(engine, trainer->request.halt.step))
         status.asked_hash = engine_report(engine, trainer->request.halt.step)->hash;
+    status.card = engine_card_costs(engine);
+    status.is_opening_card = replica_report(engine->replica).is_opening;
     peering_report(trainer->peering, &status);
     if (trainer->measured_ns > 0) {
         status.leaf_ns = trainer->measured_ns;

@@ -20,6 +20,9 @@ static const struct status status_example = {.exchange_bytes = 8,
                                              .divergence_ppm = 3,
                                              .cpu_wait_ns = 9,
                                              .threads = 10,
+                                             .card = {1, 2, 3},
+                                             .series_step_ns = 4,
+                                             .is_opening_card = true,
                                              .has_state = true,
                                              .step = 9,
                                              .hash = 0xaa,
@@ -121,7 +124,8 @@ START_TEST(training__status_has_its_golden_bytes_and_one_length)
                                  "00000000000000d03f0100000001000000000000000200000000000000030000"
                                  "0000000000040000000000000005000000000000000600000000000000070000"
                                  "00000000000100080000fa000000"
-                                 "08000000000000000100020003000000000010410a00";
+                                 "08000000000000000100020003000000000010410a00"
+                                 "0000803f00000040000040400000804001";
     const size_t len = encode_status(&status_example);
     struct status out;
 
@@ -134,8 +138,8 @@ END_TEST
 
 START_TEST(training__status_out_of_range_is_rejected)
 {
-    /* Offset and value: has_state, last evaluation, best evaluation, links. */
-    static const uint8_t bad[][2] = {{0, 2}, {25, 10}, {49, 7}, {133, 255}};
+    /* Offset and value: has_state, last evaluation, best evaluation, links, a card's leaf_ns. */
+    static const uint8_t bad[][2] = {{0, 2}, {25, 10}, {49, 7}, {133, 255}, {171, 0}};
     struct status out;
 
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {

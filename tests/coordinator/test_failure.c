@@ -218,9 +218,10 @@ static void report_metrics(uint32_t idx, double step_p99_s)
     const struct metrics metrics = {.values[METRIC_STEP_P99_S] = step_p99_s,
                                     .links_count = METRICS_LINKS_MAX};
     uint8_t body[METRICS_BODY_MAX];
+    const size_t len = metrics_encode(&metrics, body);
 
-    bench.payload[idx] += metrics_encode(&metrics, body);
-    hear(idx, (struct message){.kind = MSG_METRICS}, body, sizeof body);
+    bench.payload[idx] += len;
+    hear(idx, (struct message){.kind = MSG_METRICS}, body, len);
 }
 
 START_TEST(failure__metrics_do_not_keep_a_stalled_node)

@@ -229,6 +229,28 @@ def refusals() -> None:
         check("1/1 nodes joined" not in run.log.read_text(), run.log.read_text())
 
 
+def status() -> None:
+    """The status of a live run shows the card of the node that has one."""
+    with small(epochs=ENDLESS) as place:
+        run, port = listen(place, "run", 2, *ALL_NODES)
+        place.node(port, "--name", "card", *GPU)
+        place.node(port, "--name", "plain", *CPU)
+        steps_done(place, "run", 1)
+
+        def show(*words: str) -> str:
+            command = [str(BIN / "gradwire-coordinator"), "status", str(place.path / "run"), *words]
+            return subprocess.run(command, capture_output=True, text=True, check=True, timeout=30).stdout
+
+        def nodes() -> dict[str, dict[str, object]]:
+            return {node["name"]: node for node in json.loads(show("--json"))["nodes"]}
+
+        wait_until(lambda: nodes()["card"].get("card_load"), "the card's load")
+        check("card" not in nodes()["plain"], nodes())
+        text = " ".join(show().split())
+        check(re.search(r"card: gpu:\d+ \(.+\), memory [\d.]+ of [\d.]+ GiB, load \d+ %", text), text)
+        stop_and_compare(place, run, "run")
+
+
 def cluster() -> None:
     """A small LeNet on one device and two CPUs, at 5 % loss. The node with the device is killed, and returns."""
     with Place(train=256, test=64, epochs=ENDLESS, batch=64, leaf=8, optimizer={"name": "adam", "lr": 0.01}) as place:
@@ -272,6 +294,7 @@ if __name__ == "__main__":
         stop_and_resume,
         lost_card,
         refusals,
+        status,
         cluster,
     )
     main({case.__name__: case for case in cases})

@@ -156,6 +156,7 @@ START_TEST(auto__a_short_job_does_not_start_the_driver)
 {
     start_job(20);
     take_steps(schedule_steps(&problem->schedule));
+    replica_consider_device(replica);
     ck_assert_ptr_null(opener);
     ck_assert_ptr_null(replica_next_notice(replica));
     end_job();
@@ -173,6 +174,23 @@ START_TEST(auto__a_faster_card_takes_over_a_long_job)
     ck_assert_uint_eq(replica_report(replica).costs.fixed_ns, FAST_NS);
     ck_assert_uint_ge(replica_steps_at_once(replica), 200);
     ck_assert_str_eq(course_warning(replica), "");
+    end_job();
+}
+END_TEST
+
+START_TEST(auto__rehearsals_alone_open_the_card_of_a_long_job)
+{
+    start_job(LONG_EPOCHS);
+    replica_rehearse(replica);
+    ck_assert(!replica_report(replica).is_opening);
+    replica_consider_device(replica);
+    while (!opener_is_done(opener))
+        nanosleep(&(struct timespec){.tv_nsec = NS_PER_MS}, NULL);
+    ck_assert(replica_report(replica).is_opening);
+    replica_rehearse(replica);
+    ck_assert(!replica_report(replica).is_opening);
+    ck_assert(is_in_use());
+    take_steps(2);
     end_job();
 }
 END_TEST
@@ -264,6 +282,7 @@ int main(void)
 {
     const TTest *const tests[] = {auto__a_short_job_does_not_start_the_driver,
                                   auto__a_faster_card_takes_over_a_long_job,
+                                  auto__rehearsals_alone_open_the_card_of_a_long_job,
                                   auto__a_slower_card_is_not_used,
                                   auto__a_card_that_falls_behind_is_given_up,
                                   auto__a_machine_without_a_card_logs_nothing,

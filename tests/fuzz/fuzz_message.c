@@ -8,6 +8,7 @@
 #include <cluster/proto/blocks.h>
 #include <cluster/proto/body.h>
 #include <cluster/proto/message.h>
+#include <cluster/proto/metrics.h>
 #include <cluster/proto/panels.h>
 #include <cluster/proto/training.h>
 
@@ -56,7 +57,15 @@ static void try_training(const struct message *head, const uint8_t *body, size_t
     struct route_ranks peers;
     struct status status;
     struct view view;
+    struct metrics metrics;
 
+    if (head->kind == MSG_METRICS && metrics_decode(&metrics, body, len)) {
+        /* A NaN may change its bits, so only the length must be the same. */
+        const size_t encoded_len = metrics_encode(&metrics, encoded);
+
+        assert(encoded_len == len);
+        return;
+    }
     if (head->kind == MSG_VIEW && view_decode(&view, body, len)) {
         route_peers(&view.group, &peers);
         wire_view(&w, &view);
@@ -123,7 +132,7 @@ static void try_body(const struct message *head, const uint8_t *body, size_t len
         try_join(body, len);
     else if (head->kind == MSG_WELCOME)
         try_welcome(head, body, len);
-    else if (head->kind == MSG_VIEW || head->kind == MSG_STATUS)
+    else if (head->kind == MSG_VIEW || head->kind == MSG_STATUS || head->kind == MSG_METRICS)
         try_training(head, body, len);
     else if (head->kind == MSG_FEED)
         try_feed(body, len);

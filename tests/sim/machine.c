@@ -126,6 +126,9 @@ static void node_step(void *state, const struct input *input, uint64_t now_ns, s
         measured.cpu_wait_ns += node->frozen_for_cpu_ns;
         node->frozen_for_cpu_ns = 0;
     }
+    if (node->member.jobs_count == 0)
+        card_on_idle(&node->card, node->world->steps);
+    card_select(&node->card, now_ns);
     worker_step(node->worker, &measured, now_ns, out);
     for (size_t i = 0; i < out->count; i++)
         if (out->items[i].kind == ACT_SEND && out->items[i].head.kind == MSG_CHUNK)
@@ -141,6 +144,7 @@ static void node_run(void *state, void *job)
 {
     struct machine *node = state;
 
+    card_select(&node->card, node->world->now);
     worker_run(node->worker, job);
     if (((const struct job *)job)->kind == JOB_APPLY)
         verdict_on_applied(node, ((const struct executor_job *)job)->exchange);
@@ -172,6 +176,8 @@ static void open_node(struct machine *node, struct member_config *member)
     member->update_ns = plan->update_ns;
     member->rehearsal_error = plan->rehearsal_error;
     member->jitter = plan->jitter;
+    member->card = &node->card;
+    card_init(&node->card, &plan->card, &world->problem->coord.schedule);
     world->tally->late_nodes += plan->start_ns > world->plan->coordinator_start_ns;
     world->tally->without_data += plan->data == PLAN_DATA_NONE;
     world->tally->with_wrong_data += plan->data == PLAN_DATA_WRONG;

@@ -9,6 +9,7 @@
  *   sim --scenarios      shares, recovery times and lost work on clean links
  *   sim --joins          a node on a slow link joins, with each strategy and codec
  *   sim --small-models   the time of short steps on several nodes, against one node
+ *   sim --cards          plans and times with modelled cards beside CPUs
  *   sim --zones          bytes on the links of hosts and zones, and the plans for them
  *   sim --scale N        one run on N nodes, of which one is killed
  *   sim --curve N        step time and traffic for 1, 2, 4 ... N nodes, as JSON lines
@@ -16,6 +17,7 @@
  * The same seed gives the same trace; every 16th seed is run twice to see it.  Exit 1: a seed
  * failed (printed with its plan), or a kind of fault never happened.
  */
+#include "card_scenarios.h"
 #include "joins.h"
 #include "scale.h"
 #include "scenarios.h"
@@ -35,7 +37,7 @@ struct options {
     uint64_t from, seeds;
     uint64_t sweep, scale, curve; /* 0: none */
     unsigned jobs;
-    bool single, verbose, scenarios, joins, zones, small_models;
+    bool single, verbose, scenarios, joins, zones, small_models, cards;
     const char *seeds_file;
 };
 
@@ -269,6 +271,10 @@ static bool parse(int argc, char **argv, struct options *options)
             options->scenarios = true;
             continue;
         }
+        if (strcmp(argv[i], "--cards") == 0) {
+            options->cards = true;
+            continue;
+        }
         if (strcmp(argv[i], "--zones") == 0) {
             options->zones = true;
             continue;
@@ -341,6 +347,8 @@ static bool run_all(const struct options *options)
         return sweep_run(problems, &files, options->sweep);
     if (options->scenarios)
         return scenarios_run(problems, &files, options->verbose);
+    if (options->cards)
+        return card_scenarios_run(&files, options->verbose);
     if (options->zones)
         return zones_run(&files, options->verbose);
     if (options->small_models)
@@ -374,7 +382,7 @@ int main(int argc, char **argv)
         fprintf(stderr,
                 "usage: %s [--seeds N] [--from S] [--jobs J] [--seeds-file F] | --seed S "
                 "[--verbose] | --sweep N | --scenarios | --joins | --zones | --scale 2..1024 | "
-                "--curve 1..1024 | --small-models\n",
+                "--curve 1..1024 | --small-models | --cards\n",
                 argv[0]);
         return 2;
     }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "member.h"
 
+#include "card.h"
 #include "plan.h"
 
 #include <cluster/member/uplink.h>
@@ -39,9 +40,10 @@ static double work_ns(const struct sim_member *member, const struct job *job)
 static void begin_job(struct sim_member *member, void *job, uint64_t now_ns)
 {
     uint64_t begins = now_ns;
-    const double steady_ns = member->sample_ns > 0 ? work_ns(member, job) : 0;
+    double steady_ns = member->sample_ns > 0 ? work_ns(member, job) : 0;
+    const bool is_on_card = member->card && card_begin_job(member->card, job, now_ns, &steady_ns);
     const double noise = member->jitter * (double)(plan_random(&member->random) % 1000) / 1000;
-    const double cost = steady_ns * (1 + noise) + noise * noise_ns;
+    const double cost = steady_ns * (1 + noise) + (is_on_card ? 0 : noise * noise_ns);
 
     assert(member->jobs_count < MEMBER_JOBS_MAX);
     if (member->jobs_count > 0)
@@ -182,6 +184,7 @@ void member_start(struct sim_member *member, const struct member_config *config,
     member->update_ns = config->update_ns;
     member->rehearsal_error = config->rehearsal_error;
     member->jitter = config->jitter;
+    member->card = config->card;
     member->random = config->seed;
     draw_entropy(config->seed, rdt.entropy);
     assert(rdt.connections_max <= WATCH_SLOTS);

@@ -15,6 +15,8 @@
 
 enum { MEMBER_JOBS_MAX = 32 };
 
+struct sim_card;
+
 struct member_job {
     void *job;
     uint64_t started_ns, done_ns;
@@ -28,7 +30,8 @@ struct sim_member {
     struct wire *wire;
     uint64_t random;
     double sample_ns, update_ns, rehearsal_error,
-        jitter; /* as in struct plan_node; 0 for the coordinator */
+        jitter;            /* as in struct plan_node; 0 for the coordinator */
+    struct sim_card *card; /* NULL: it has none */
     struct member_job jobs[MEMBER_JOBS_MAX];
     uint32_t jobs_count;
     uint64_t hung_until_ns; /* its compute thread does nothing */
@@ -47,6 +50,7 @@ struct member_config {
     struct rdt_config transport;
     uint64_t seed;
     double sample_ns, update_ns, rehearsal_error, jitter;
+    struct sim_card *card;
 };
 
 void member_start(struct sim_member *member, const struct member_config *config, uint64_t now_ns);

@@ -76,16 +76,24 @@ struct plan_fault {
 /* What lies under the names of the data files in a node's directory. */
 enum plan_data { PLAN_DATA_NONE, PLAN_DATA_RIGHT, PLAN_DATA_WRONG };
 
+/* A modelled card (card.h).  The node's sample_ns is then that of its CPUs. */
+struct plan_card {
+    uint64_t fixed_ns, leaf_ns, step_ns; /* as in struct device_costs; step_ns 0: there is none */
+    uint64_t opening_ns;                 /* from the node's rehearsals on; 0: it is named */
+    uint64_t lost_step;                  /* it is lost when so many are done; 0: never */
+};
+
 struct plan_node {
     uint64_t start_ns;
     uint64_t start_step; /* not before so many steps are done */
     uint64_t kill_ns;    /* it vanishes, unless the run has begun by then; PLAN_NEVER */
     uint32_t identity;   /* two processes with one identity: somebody copied a machine */
     enum plan_data data;
-    double sample_ns;                 /* compute time of one sample */
-    double update_ns;                 /* of an optimizer step */
-    double rehearsal_error;           /* a synthetic leaf takes this fraction less */
-    double jitter;                    /* a job takes up to this fraction longer */
+    double sample_ns;       /* compute time of one sample */
+    double update_ns;       /* of an optimizer step */
+    double rehearsal_error; /* a synthetic leaf takes this fraction less */
+    double jitter;          /* a job takes up to this fraction longer */
+    struct plan_card card;
     uint32_t unreachable;             /* bit i: no datagram ever passes between it and node i */
     uint64_t stall_from_ns, stall_ns; /* the process does not run: SIGSTOP, a busy machine */
     struct rdt_link_config up, down;

@@ -99,6 +99,11 @@ static const struct strategy_settings strategies[PROBLEMS_ALL] = {
                               .codec = CODEC_F16,
                               .workers = 8,
                               .period = 2},
+    [PROBLEM_CARDS_AUTO] = {.kind = STRATEGY_AUTO,
+                            .codec = STRATEGY_CODEC_AUTO,
+                            .topk = 0.02,
+                            .keeps_inner = true,
+                            .overlap = true},
     [PROBLEM_SMALL_AUTO] = {.kind = STRATEGY_AUTO,
                             .codec = STRATEGY_CODEC_AUTO,
                             .topk = 0.02,
@@ -184,6 +189,9 @@ static const struct kind kinds[PROBLEMS_ALL] = {
     [PROBLEM_ZONES_ROUNDS] = {zones_model, 64, 8, 1, 1, false, NN_SGD, 8, 2},
     [PROBLEM_SMALL] = {wide_model, 1200, 12, 3, 16, false, NN_ADAM, 0, 0},
     [PROBLEM_SMALL_AUTO] = {wide_model, 1200, 12, 3, 16, false, NN_ADAM, 0, 0},
+    [PROBLEM_CARDS] = {small_model, 6400, 16, 1, 4, false, NN_ADAM, 0, 0},
+    [PROBLEM_CARDS_ROUNDS] = {small_model, 6400, 16, 1, 4, false, NN_ADAM, 8, 8},
+    [PROBLEM_CARDS_AUTO] = {small_model, 6400, 16, 1, 4, false, NN_ADAM, 0, 0},
 };
 
 static void put_be(FILE *file, uint32_t value)

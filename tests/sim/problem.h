@@ -46,6 +46,9 @@ enum {
     PROBLEM_ZONES_ROUNDS, /* the same with 8 workers, whose weights are averaged */
     PROBLEM_SMALL, /* 1,600 steps of four leaves, whose samples have a fifth of a vector's bytes */
     PROBLEM_SMALL_AUTO,
+    PROBLEM_CARDS,        /* 1,600 steps of 16 leaves, which are quick to simulate */
+    PROBLEM_CARDS_ROUNDS, /* the same samples in 200 rounds of 8 workers */
+    PROBLEM_CARDS_AUTO,
     PROBLEMS_ALL,
     PROBLEM_STEPS_MAX = 1600
 };

@@ -4,6 +4,7 @@
 
 /* What the parts of one simulated run share. */
 
+#include "card.h"
 #include "member.h"
 #include "world.h"
 
@@ -47,6 +48,7 @@ struct machine {
     struct sim_member member;
     struct worker *worker;
     struct data_store store;
+    struct sim_card card;
     struct rdt_link *up, *down;        /* to and from the switch */
     struct quiet quiet_up, quiet_down; /* between it and the coordinator */
     uint32_t restarts;

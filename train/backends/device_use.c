@@ -52,7 +52,7 @@ void device_use_close(struct device_use *use)
     use->opener = NULL;
     use->device = NULL;
     use->choice = (struct device_choice){.kind = DEVICE_CPU};
-    use->is_in_use = false;
+    use->is_in_use = use->is_opening = false;
 }
 
 static void give_up(struct device_use *use, bool is_warning, const char *why)
@@ -112,6 +112,7 @@ static void finish_opening(struct device_use *use)
     const int err = opener_finish(use->opener, &use->device, &why);
 
     use->opener = NULL;
+    use->is_opening = false;
     if (err == NN_EMISSING)
         device_use_close(use);
     else if (err < 0)
@@ -120,6 +121,14 @@ static void finish_opening(struct device_use *use)
         give_up_open_device(use, false, "it is slower for this job");
     else
         take_into_use(use);
+}
+
+static void start_opening(struct device_use *use)
+{
+    use->opener = opener_start(&use->config);
+    use->is_opening = true;
+    if (!use->opener)
+        device_use_close(use);
 }
 
 /* `left_ns`: what the CPU would need for the rest of the job. */
@@ -134,9 +143,7 @@ static void review(struct device_use *use, double left_ns)
         if (opener_is_done(use->opener))
             finish_opening(use);
     } else if (left_ns > long_job_ns && use->cpu->measured_ns >= measured_min_ns) {
-        use->opener = opener_start(&use->config);
-        if (!use->opener)
-            device_use_close(use);
+        start_opening(use);
     }
 }
 
@@ -148,6 +155,13 @@ static double training_left_ns(const struct device_use *use, uint32_t epoch, uin
 
     return ((double)epochs_left * (double)schedule->samples - (double)position) *
            use->cpu->sample_ns;
+}
+
+void device_use_consider(struct device_use *use)
+{
+    if (device_use_is_automatic(use) && !use->device && !use->opener &&
+        training_left_ns(use, 0, 0) > long_job_ns)
+        start_opening(use);
 }
 
 /* Starts the device's work, unless `auto` expects the CPU to be faster. */
@@ -214,6 +228,7 @@ struct device_report device_use_report(const struct device_use *use)
         report = use->report;
         report.busy_ns = use->busy_ns;
     }
+    report.is_opening = use->is_opening;
     return report;
 }
 

@@ -32,7 +32,7 @@ struct device_use {
 
     /* For any thread.  Each plain member is written once, before the atomic one that follows it. */
     struct device_report report;
-    atomic_bool is_in_use;
+    atomic_bool is_in_use, is_opening;
     _Atomic uint64_t busy_ns;
     struct device_notice notices[DEVICE_NOTICES_MAX];
     _Atomic uint32_t notices_count;
@@ -46,6 +46,9 @@ void device_use_init(struct device_use *use, const struct device_backend_config 
 /* As replica_open_device and replica_close_device. */
 int device_use_open(struct device_use *use, bool was_proved, struct nn_error *error);
 void device_use_close(struct device_use *use);
+
+/* As replica_consider_device. */
+void device_use_consider(struct device_use *use);
 
 /* Whether the choice is `auto`, and the device has not been given up. */
 bool device_use_is_automatic(const struct device_use *use);

@@ -59,7 +59,7 @@ struct all_reduce {
     uint32_t series_taken;
     struct replica_step series[TRAINING_RUN_MAX];
 
-    struct timing leaf, wait, update;
+    struct timing leaf, wait, update, series_step;
     uint32_t timed_threads; /* of those in `leaf` */
     uint64_t leaves;
 };
@@ -400,6 +400,15 @@ static void on_updated(struct all_reduce *self)
         commit(self);
 }
 
+/* In a short series, copying the state takes most of the time.  That part is left out. */
+static uint64_t series_step_ns(const struct all_reduce *self, uint64_t busy_ns)
+{
+    const struct device_costs costs = replica_report(self->exchange.config.replica).costs;
+    const double expected_ns = (double)(costs.series_ns + self->series_taken * costs.step_ns);
+
+    return (uint64_t)((double)costs.step_ns * (double)busy_ns / fmax(expected_ns, 1));
+}
+
 /* The optimizer's time is part of the leaves' time. */
 static void time_series(struct all_reduce *self, uint64_t busy_ns)
 {
@@ -409,6 +418,7 @@ static void time_series(struct all_reduce *self, uint64_t busy_ns)
 
     self->timed_threads = exchange_pace(exchange).threads;
     timing_add(&self->leaf, busy_ns / self->series_taken / passes);
+    timing_add(&self->series_step, series_step_ns(self, busy_ns));
     timing_add(&self->update, 0);
     timing_add(&self->wait, 0);
 }
@@ -481,6 +491,7 @@ static void measure(struct exchange *exchange, struct status *status)
     status->leaf_ns = timing_median(&self->leaf);
     status->wait_ns = timing_median(&self->wait);
     status->apply_ns = timing_median(&self->update);
+    status->series_step_ns = timing_median(&self->series_step);
     status->leaves = self->leaves;
 }
 

@@ -57,12 +57,20 @@ static const struct family node_metrics[] = {
     {"node_staleness_steps", "staleness_steps", 1, "Age of gradients when they are applied."},
     {"node_power_watts", "power_watts", 1, "Power of the CPU packages."},
     {"node_energy_joules_total", "energy_joules", 1, "Energy of the CPU packages."},
+    {"node_card_load_ratio", "card_load", 1, "Share of time in which the node's card is busy."},
+    {"node_card_used_memory_bytes", "card_used_bytes", 1, "Memory that the node uses on its card."},
+    {"node_card_memory_bytes", "card_memory_bytes", 1, "Total memory of the node's card."},
     {"node_report_age_seconds", "age_s", 1, "Time since the node last sent metrics."},
     {0}};
 
 static bool is_in_state(const json_t *node, const char *state)
 {
     return strcmp(status_text(node, "state"), state) == 0;
+}
+
+static bool is_present(const json_t *node)
+{
+    return !is_in_state(node, "left") && !is_in_state(node, "lost");
 }
 
 static void write_head(FILE *out, const char *name, const char *help)
@@ -83,16 +91,21 @@ static void write_label(FILE *out, const char *prefix, const char *value)
     fputc('"', out);
 }
 
+/* Names need not be unique. */
+static void write_node_labels(FILE *out, const json_t *node)
+{
+    write_label(out, "{node", status_text(node, "name"));
+    fprintf(out, ",id=\"%.0f\"", status_number(node, "id"));
+}
+
 static void write_sample(FILE *out, const struct family *family, const json_t *node,
                          const char *phase, const json_t *value)
 {
     if (!json_is_number(value))
         return;
     fprintf(out, "gradwire_%s", family->name);
-    if (node) { /* names need not be unique */
-        write_label(out, "{node", status_text(node, "name"));
-        fprintf(out, ",id=\"%.0f\"", status_number(node, "id"));
-    }
+    if (node)
+        write_node_labels(out, node);
     if (phase)
         write_label(out, node ? ",phase" : "{phase", phase);
     fprintf(out, "%s %.15g\n", node || phase ? "}" : "", family->scale * json_number_value(value));
@@ -154,9 +167,24 @@ static void write_nodes(FILE *out, const json_t *nodes)
         for (size_t i = 0; i < json_array_size(nodes); i++) {
             const json_t *node = json_array_get(nodes, i);
 
-            if (!is_in_state(node, "left") && !is_in_state(node, "lost"))
+            if (is_present(node))
                 write_samples(out, at, node, json_object_get(node, at->key));
         }
+    }
+}
+
+static void write_cards(FILE *out, const json_t *nodes)
+{
+    write_head(out, "node_card_info", "The card that a node computes on.");
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        const json_t *node = json_array_get(nodes, i);
+
+        if (!is_present(node) || !*status_text(node, "card"))
+            continue;
+        fputs("gradwire_node_card_info", out);
+        write_node_labels(out, node);
+        write_label(out, ",card", status_text(node, "card"));
+        fputs("} 1\n", out);
     }
 }
 
@@ -188,6 +216,7 @@ char *prometheus_text(const json_t *status, struct http_counters http)
     write_http(out, http);
     write_node_counts(out, json_object_get(status, "nodes"));
     write_nodes(out, json_object_get(status, "nodes"));
+    write_cards(out, json_object_get(status, "nodes"));
     const bool failed = ferror(out) != 0;
     if (fclose(out) == 0 && !failed)
         return text;

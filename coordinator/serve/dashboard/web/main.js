@@ -7,7 +7,7 @@ import { drawEvents } from "./events.js";
 import { dateTime } from "./format.js";
 import { drawLinks, setUpLinks } from "./links.js";
 import { readRun } from "./model.js";
-import { drawDevices, drawNodes, setUpNodes } from "./nodes.js";
+import { drawCards, drawDevices, drawNodes, setUpNodes } from "./nodes.js";
 import { drawComparison, drawOverview } from "./overview.js";
 import { drawSplit } from "./split.js";
 
@@ -52,6 +52,7 @@ function draw() {
   drawOverview(run);
   drawDevices(run);
   drawNodes(run);
+  drawCards(run);
   drawSplit(run);
   drawEvents(run);
   drawLinks(run);

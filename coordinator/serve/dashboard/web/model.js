@@ -31,6 +31,7 @@ function readNode(node) {
     id: asNumber(node.id),
     name: asText(node.name),
     address: asText(node.address),
+    card: asText(node.card),
     zoneName: asText(node.zone_name),
     state: asText(node.state),
     isGone: node.state === "lost" || node.state === "left",

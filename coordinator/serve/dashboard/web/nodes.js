@@ -112,6 +112,17 @@ export function drawDevices({ devices, hasEnded }) {
 }
 
 /** @param {import("./model.js").Run} run */
+export function drawCards(run) {
+  const nodes = run.nodes.filter((node) => node.card).sort(byName);
+  byId("node-cards").hidden = !nodes.length;
+  const rows = nodes.map(({ name, card, isGone, metric }) => {
+    const texts = [name, card, bytes(metric("card_used_bytes")), bytes(metric("card_memory_bytes")), percent(metric("card_load"))];
+    return texts.map((text) => ({ text, title: text, className: isGone ? "muted" : "" }));
+  });
+  fillTable(byId("cards"), rows);
+}
+
+/** @param {import("./model.js").Run} run */
 export function drawNodes(run) {
   const nodes = [...run.nodes].sort(bySelectedColumn);
   const measured = COLUMNS.filter(({ key }) => nodes.some((node) => Number.isFinite(node.metric(key))));
