@@ -22,6 +22,7 @@ enum {
 static _Thread_local uint64_t now_ns;
 static uint64_t device_ns = FAST_NS; /* of a gradient or a step */
 static struct opener *opener;        /* the last that was started */
+static uint64_t recording_ns;        /* of a series whose length differs from the last */
 static bool is_driver_stuck;
 static atomic_bool has_proof_begun, has_proof_ended;
 static sem_t driver_entered, driver_released;
@@ -73,7 +74,10 @@ int timed_gradient(struct nn_executor *executor, const struct nn_share *share, f
 int timed_train(struct nn_executor *executor, const struct nn_step *steps, size_t count,
                 size_t *finite)
 {
-    now_ns += count * device_ns;
+    static size_t last_count;
+
+    now_ns += count * device_ns + (count == last_count ? 0 : recording_ns);
+    last_count = count;
     return real_train(executor, steps, count, finite);
 }
 
@@ -219,6 +223,29 @@ START_TEST(auto__a_card_that_falls_behind_is_given_up)
 }
 END_TEST
 
+START_TEST(auto__one_stall_does_not_cost_a_faster_card)
+{
+    start_long_job();
+    take_steps(6);
+    device_ns = 5 * (uint64_t)SLOW_NS;
+    take_steps(1);
+    device_ns = FAST_NS;
+    take_steps(6);
+    ck_assert(is_in_use());
+    end_job();
+}
+END_TEST
+
+START_TEST(auto__recording_is_not_part_of_a_step)
+{
+    recording_ns = 8 * CPU_NS;
+    start_long_job();
+    ck_assert(is_in_use());
+    ck_assert_uint_le(replica_report(replica).costs.step_ns, FAST_NS + 1);
+    end_job();
+}
+END_TEST
+
 START_TEST(auto__a_machine_without_a_card_logs_nothing)
 {
     setenv("STAND_IN_CARDS", "0", 1);
@@ -285,6 +312,8 @@ int main(void)
                                   auto__rehearsals_alone_open_the_card_of_a_long_job,
                                   auto__a_slower_card_is_not_used,
                                   auto__a_card_that_falls_behind_is_given_up,
+                                  auto__one_stall_does_not_cost_a_faster_card,
+                                  auto__recording_is_not_part_of_a_step,
                                   auto__a_machine_without_a_card_logs_nothing,
                                   auto__a_card_that_cannot_serve_costs_one_warning,
                                   auto__the_end_of_a_job_does_not_wait_for_the_driver,

@@ -292,7 +292,7 @@ static int measure_series(struct device_backend *device)
     for (uint32_t i = 0; i < series.count; i++)
         device->steps[i].share.is_synthetic = true;
     if (err == 0)
-        err = run_steps(device, 1, &finite); /* loads the kernels */
+        err = run_steps(device, series.count, &finite); /* records the program */
     if (err == 0)
         err = store_all(device, &series);
     if (err == 0)

@@ -14,8 +14,9 @@ static const double long_job_ns = 4e9;
 /* The CPU's first steps find cold caches and untouched memory. */
 static const uint64_t measured_min_ns = 20000000;
 
-/* More than a device needs to prepare for a new size of batch. */
-static const double behind_max_ns = 1e9;
+/* One piece of work counts only so much, because it may have compiled a kernel, or the process may
+ * have been suspended. */
+static const double behind_max_ns = 1e9, lost_at_once_max_ns = 0.5e9;
 
 void device_use_init(struct device_use *use, const struct device_backend_config *config,
                      struct device_choice choice, const struct cpu_speed *cpu)
@@ -209,10 +210,11 @@ struct backend *device_use_for_test(struct device_use *use, const struct test_wo
 bool device_use_finish(struct device_use *use, int status)
 {
     const uint64_t busy_ns = thread_clock_ns() - use->started_ns;
+    const double lost_ns = fmin((double)busy_ns - use->cpu_ns, lost_at_once_max_ns);
 
     use->busy_ns += busy_ns;
     if (use->cpu_ns > 0)
-        use->behind_ns = fmax(use->behind_ns + (double)busy_ns - use->cpu_ns, 0);
+        use->behind_ns = fmax(use->behind_ns + lost_ns, 0);
     if (status < 0)
         give_up_open_device(use, true, device_backend_error(use->device));
     return status == 0;
