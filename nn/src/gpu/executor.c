@@ -154,9 +154,10 @@ static void fit_forward(struct nn_executor *executor, uint64_t limit, struct nee
     const uint64_t roomy = size_min(size_max(needs->end, FORWARD_FLOATS) + needs->rows, limit);
     const uint64_t unknown = config->batch_max > 0 ? 0 : FORWARD_MAX;
     const uint64_t wanted = config->test != NULL ? nn_dataset_count(config->test) : unknown;
+    const uint64_t staged = float_row(executor, config->test) + config->model->outputs;
 
     for (uint32_t samples = FORWARD_MAX; samples > FORWARD_MIN; samples /= 2) {
-        if (samples / 2 < wanted && samples * float_row(executor, config->test) <= STAGED_FLOATS &&
+        if (samples / 2 < wanted && samples * staged <= STAGED_FLOATS &&
             try_forward(executor, samples, roomy, needs))
             return;
     }
@@ -204,6 +205,11 @@ static int take_device_memory(struct nn_executor *executor, struct needs *needs)
     }
     if (err != NN_EINVAL)
         return err;
+    if (!fit_training(executor, UINT64_MAX, needs)) {
+        return nn_fail(&executor->error, NN_ENOMEM, NULL,
+                       "this model is too large for any card: its state and one leaf may take at "
+                       "most 8 GiB, and a convolution may have at most 65535 groups");
+    }
     return nn_fail(&executor->error, NN_ENOMEM, NULL,
                    "it has %llu MiB free, which is not enough for this model",
                    (unsigned long long)(available * sizeof(float) >> 20));
