@@ -57,7 +57,7 @@ endfunction()
 
 nn_library(nn STATIC)
 set_target_properties(nn PROPERTIES OUTPUT_NAME nn_engine)
-nn_sources(nn base buffer.c cpu.c elementary.c fail.c file_bytes.c hash.c memory.c philox.c sort.c
+nn_sources(nn base buffer.c cpu.c elementary.c fail.c file_bytes.c hash.c lifetimes.c memory.c philox.c sort.c
   thread.c)
 nn_sources(nn dataset augment.c checked_rows.c dataset.c order.c packed.c view.c)
 nn_sources(nn model blocks.c fingerprint.c graph.c init.c model.c node.c optim.c orders.c plan.c

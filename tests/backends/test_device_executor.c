@@ -250,6 +250,62 @@ START_TEST(proof__fails_for_good_on_a_device_that_rounds_differently)
 }
 END_TEST
 
+START_TEST(proof__fails_on_a_device_that_keeps_subnormal_numbers)
+{
+    struct nn_error error;
+
+    setenv("STAND_IN_WRONG_BITS", "2", 1);
+    struct nn_device *device = acquire();
+
+    ck_assert_int_eq(prove_seed(device, 0, &error), NN_EDEVICE);
+    ck_assert_ptr_nonnull(strstr(error.text, "subnormal numbers"));
+    nn_device_release(device);
+    unsetenv("STAND_IN_WRONG_BITS");
+}
+END_TEST
+
+/* Returns the floats of pinned memory for the outputs, or 0 if the model is refused. */
+static size_t open_json(const char *json, uint32_t batch, struct nn_error *error)
+{
+    struct nn_device *device = acquire();
+    struct nn_executor *executor = NULL;
+    struct nn_model *model;
+    size_t floats = 0;
+
+    ck_assert_int_eq(nn_model_open(&model, json, strlen(json), error), 0);
+    const struct nn_executor_config config = {.model = model, .leaf = batch, .batch_max = batch};
+
+    if (nn_executor_open(&executor, device, &config, error) == 0)
+        floats = (size_t)(executor->slots[0].rows.floats - executor->slots[0].outputs);
+    nn_executor_free(executor);
+    nn_model_free(model);
+    nn_device_release(device);
+    return floats;
+}
+
+START_TEST(executor__pins_little_memory_for_many_classes)
+{
+    struct nn_error error;
+    const size_t floats =
+        open_json("{\"input\":[4],\"layers\":[{\"dense\":30000}],\"loss\":\"mse\"}", 0, &error);
+
+    ck_assert_uint_ge(floats, 30000);
+    ck_assert_uint_le(floats, 4 << 20);
+}
+END_TEST
+
+START_TEST(executor__names_its_limit_for_a_leaf_that_no_card_takes)
+{
+    struct nn_error error;
+
+    ck_assert_uint_eq(open_json("{\"input\":[1,256,256],\"layers\":[{\"conv\":64,\"kernel\":1},"
+                                "\"global_pool\"],\"loss\":\"mse\"}",
+                                1024, &error),
+                      0);
+    ck_assert_ptr_nonnull(strstr(error.text, "too large for any card"));
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -257,9 +313,13 @@ int main(void)
         executor__records_a_program_again_after_dropping_it,
         executor__clips_as_the_cpu_where_the_order_of_the_squares_matters,
         proof__passes_on_a_sound_device,
-        proof__fails_for_good_on_a_device_that_rounds_differently, /* needs the stand-in */
+        executor__pins_little_memory_for_many_classes,
+        executor__names_its_limit_for_a_leaf_that_no_card_takes,
+        /* These two need the stand-in. */
+        proof__fails_for_good_on_a_device_that_rounds_differently,
+        proof__fails_on_a_device_that_keeps_subnormal_numbers,
     };
-    const size_t count = sizeof tests / sizeof *tests - (getenv("GRADWIRE_REAL_CARD") != NULL);
+    const size_t count = sizeof tests / sizeof *tests - (getenv("GRADWIRE_REAL_CARD") ? 2 : 0);
 
     return run_suite("executor", tests, count);
 }

@@ -25,7 +25,7 @@
 #   STAND_IN_FULL_AFTER=N           N allocations succeed, whether on the card or pinned
 #   STAND_IN_LOST_AFTER_LAUNCHES=N  it is lost after it has run N graphs
 #   STAND_IN_LOST_AFTER_CALLS=N     it is lost after N calls; opening it takes 6
-#   STAND_IN_WRONG_BITS=1           it rounds towards zero
+#   STAND_IN_WRONG_BITS=1           it rounds towards zero; with 2, it keeps subnormal numbers
 
 set(nn_source ${PROJECT_SOURCE_DIR}/nn/src)
 file(GLOB kernel_sources CONFIGURE_DEPENDS ${nn_source}/gpu/kernels/*.c)

@@ -1,78 +1,13 @@
 /* SPDX-License-Identifier: MIT */
 /*
  * DESIGN: time is counted in steps: step s runs forward at s, the loss at `count`, backward of s at
- * 2 count - s.  What a step leaves or works with is needed from one time to another; two of these
- * share memory unless their times overlap.  The largest first, each takes the lowest place that is
- * free all the while: small ones then fit into what is left between large ones.
+ * 2 count - s.  What a step leaves or works with is needed from one time to another.
  */
 #include "arena.h"
 
+#include "../base/lifetimes.h"
 #include "ops/op.h"
 #include "ops/signs.h"
-
-#include <assert.h>
-#include <stdlib.h>
-
-enum { ITEMS_MAX = 8 * GRAPH_NODES_MAX };
-
-struct item {
-    uint32_t from, to; /* times, both included */
-    size_t floats;
-    size_t *at; /* in the layout */
-};
-
-struct items {
-    struct item list[ITEMS_MAX];
-    uint32_t count;
-};
-
-static void want(struct items *items, size_t *at, uint32_t from, uint32_t to, size_t floats)
-{
-    assert(from <= to);
-    *at = 0;
-    if (floats > 0)
-        items->list[items->count++] =
-            (struct item){.from = from, .to = to, .floats = whole_lines(floats), .at = at};
-}
-
-static int by_size(const void *left, const void *right)
-{
-    const struct item *a = left, *b = right;
-
-    if (a->floats != b->floats)
-        return a->floats < b->floats ? 1 : -1;
-    return (a->at > b->at) - (a->at < b->at); /* the same layout whatever qsort does with equals */
-}
-
-/* Gives every item its place; returns how many floats that takes. */
-static size_t place(struct items *items)
-{
-    struct item *placed[ITEMS_MAX]; /* from the lowest to the highest */
-    size_t top = 0;
-
-    qsort(items->list, items->count, sizeof items->list[0], by_size);
-    for (uint32_t i = 0; i < items->count; i++) {
-        struct item *item = &items->list[i];
-        uint32_t next = i;
-
-        for (uint32_t k = 0; k < i; k++) {
-            const struct item *other = placed[k];
-
-            if (other->to < item->from || item->to < other->from)
-                continue;
-            if (*other->at >= *item->at + item->floats)
-                break;
-            if (*other->at + other->floats > *item->at)
-                *item->at = *other->at + other->floats;
-        }
-        for (; next > 0 && *placed[next - 1]->at > *item->at; next--)
-            placed[next] = placed[next - 1];
-        placed[next] = item;
-        if (*item->at + item->floats > top)
-            top = *item->at + item->floats;
-    }
-    return top;
-}
 
 /* Until when the output of step s is read. */
 static uint32_t read_until(const struct layout *layout, const struct plan *plan, uint32_t s,
@@ -131,7 +66,7 @@ static void find_heirs(struct heirs *out, const struct shortcuts *shortcuts,
 
 static void lay_out(struct layout *out, const struct plan *plan, size_t samples, bool training)
 {
-    struct items items = {.count = 0};
+    struct lifetimes items = {.count = 0};
     struct heirs heirs[GRAPH_NODES_MAX];
 
     shortcuts_find(out->shortcuts, plan);
@@ -144,24 +79,24 @@ static void lay_out(struct layout *out, const struct plan *plan, size_t samples,
         const size_t keep = op->keep ? op->keep(step->node, &step->tail, samples) : 0;
         const size_t scratch = op->scratch ? op->scratch(step->node, &step->tail, samples) : 0;
 
-        want(&items, &out->y[s], s, read_until(out, plan, s, training), floats);
-        want(&items, &out->keep[s], s, training && step->trains ? back : s, keep);
-        want(&items, &out->forward[s], s, s, scratch);
+        lifetimes_add(&items, &out->y[s], s, read_until(out, plan, s, training), floats);
+        lifetimes_add(&items, &out->keep[s], s, training && step->trains ? back : s, keep);
+        lifetimes_add(&items, &out->forward[s], s, s, scratch);
         if (!training || !step->trains)
             continue;
         if (out->shortcuts[s].keeps_signs)
-            want(&items, &out->signs[s], s, back, signs_floats(step->out, samples));
+            lifetimes_add(&items, &out->signs[s], s, back, signs_floats(step->out, samples));
         if (!heirs[s].inherits)
-            want(&items, &out->dy[s], written_from(plan, s), 2 * plan->count - heirs[s].last,
-                 floats);
-        want(&items, &out->backward[s], back, back, scratch);
+            lifetimes_add(&items, &out->dy[s], written_from(plan, s),
+                          2 * plan->count - heirs[s].last, floats);
+        lifetimes_add(&items, &out->backward[s], back, back, scratch);
         for (int k = 0; k < 2; k++) {
             if (step->adds_dx[k] && !out->shortcuts[s].hands_on_dy[k])
-                want(&items, &out->sum[k][s], back, back,
-                     shape_size(plan->steps[step->input[k]].out) * samples);
+                lifetimes_add(&items, &out->sum[k][s], back, back,
+                              shape_size(plan->steps[step->input[k]].out) * samples);
         }
     }
-    out->floats = place(&items);
+    out->floats = lifetimes_place(&items);
     for (uint32_t s = plan->count; training && s-- > 0;) {
         for (int k = 0; k < 2; k++) {
             if (shortcuts_has_heir(&out->shortcuts[s], &plan->steps[s], k))

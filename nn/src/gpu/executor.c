@@ -208,7 +208,7 @@ static int take_device_memory(struct nn_executor *executor, struct needs *needs)
     if (!fit_training(executor, UINT64_MAX, needs)) {
         return nn_fail(&executor->error, NN_ENOMEM, NULL,
                        "this model is too large for any card: its state and one leaf may take at "
-                       "most 8 GiB, and a convolution may have at most 65535 groups");
+                       "most 16 GiB, and a convolution may have at most 65535 groups");
     }
     return nn_fail(&executor->error, NN_ENOMEM, NULL,
                    "it has %llu MiB free, which is not enough for this model",

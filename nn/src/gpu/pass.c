@@ -1,7 +1,13 @@
 /* SPDX-License-Identifier: MIT */
 #include "pass.h"
 
+#include "../base/lifetimes.h"
+
 #include <stdlib.h>
+
+/* Memory rests for so many stages of the backward pass before it is used again, so that the
+ * gradients of weights that still read it can run beside those stages. */
+enum { RESTING_STAGES = 3 };
 
 static const struct gpu_op *const ops[NN_KINDS] = {
     [NN_DENSE] = &gpu_dense,           [NN_CONV] = &gpu_conv,
@@ -19,7 +25,8 @@ struct stage {
     struct gpu_pass pass; /* what is the same in every pass */
     int32_t input[2];     /* stages; NODE_SAMPLE, NODE_NONE */
     bool trains;          /* it or something before it has trained weights */
-    struct region y, dy;  /* for the largest pass */
+    uint32_t last_reader; /* the number of stages for the loss */
+    size_t y, dy;         /* offsets in the values of one column */
 
     /* Those of its output that the backward pass needs, and has yet to reach. */
     uint32_t readers, readers_left;
@@ -29,6 +36,8 @@ struct stages {
     const struct nn_model *model;
     struct recorder *recorder;
     bool is_training;
+    struct region values; /* every y and dy */
+    uint32_t columns_max;
     int32_t last_of_step[GRAPH_NODES_MAX];
     uint32_t count;
     struct stage list[]; /* at most one for each node */
@@ -84,22 +93,43 @@ static bool needs_gradient(const struct stages *stages, int32_t input)
     return input >= 0 && stages->list[input].trains;
 }
 
-static void take_memory(struct stages *stages, struct stage *stage, struct columns columns)
+static void find_readers(struct stages *stages, uint32_t idx)
 {
-    const struct gpu_op *op = ops[stage->pass.node->layer.kind];
-    const uint64_t floats = (uint64_t)shape_size(stage->pass.node->out) * columns.count;
+    struct stage *stage = &stages->list[idx];
 
     stage->trains = stages->is_training && node_is_trained(stage->pass.node);
+    stage->last_reader = stages->count;
     for (int k = 0; k < 2; k++) {
+        if (stage->input[k] >= 0)
+            stages->list[stage->input[k]].last_reader = idx;
         if (needs_gradient(stages, stage->input[k])) {
             stage->trains = true;
             stages->list[stage->input[k]].readers++;
         }
     }
-    stage->pass.columns = columns;
-    stage->pass.keep = recorder_take(stages->recorder, op->keep ? op->keep(&stage->pass) : 0);
-    stage->y = recorder_take(stages->recorder, floats);
-    stage->dy = recorder_take(stages->recorder, stage->trains ? floats : 0);
+}
+
+/* Stage s runs forward at the time s, and backward at 2 count - s. */
+static void take_memory(struct stages *stages, struct columns columns)
+{
+    const uint32_t end = 2 * stages->count;
+    struct lifetimes items = {.count = 0};
+
+    for (uint32_t idx = 0; idx < stages->count; idx++) {
+        struct stage *stage = &stages->list[idx];
+        const struct gpu_op *op = ops[stage->pass.node->layer.kind];
+        const size_t values = shape_size(stage->pass.node->out);
+        const uint32_t until =
+            stages->is_training ? end - idx + RESTING_STAGES : stage->last_reader;
+
+        lifetimes_add(&items, &stage->y, idx, until, values);
+        if (stage->trains)
+            lifetimes_add(&items, &stage->dy, end - stage->last_reader, until, values);
+        stage->pass.columns = columns;
+        stage->pass.keep = recorder_take(stages->recorder, op->keep ? op->keep(&stage->pass) : 0);
+    }
+    stages->columns_max = columns.count;
+    stages->values = recorder_take(stages->recorder, lifetimes_place(&items) * columns.count);
 }
 
 struct stages *stages_open(struct recorder *recorder, const struct nn_model *model,
@@ -115,7 +145,8 @@ struct stages *stages_open(struct recorder *recorder, const struct nn_model *mod
     for (uint32_t i = 0; i < model->plan.count; i++)
         add_step(stages, i);
     for (uint32_t i = 0; i < stages->count; i++)
-        take_memory(stages, &stages->list[i], columns);
+        find_readers(stages, i);
+    take_memory(stages, columns);
     stages->list[stages->count - 1].readers = 1; /* the loss */
     return stages;
 }
@@ -125,18 +156,19 @@ void stages_free(struct stages *stages)
     free(stages);
 }
 
-/* The part of a stage's y or dy that this pass uses. */
-static struct region values_of(const struct stage *stage, const struct pass *pass,
-                               struct region whole)
+/* The y or dy of a stage that begins at this offset. */
+static struct region values_of(const struct stages *stages, const struct stage *stage,
+                               const struct pass *pass, size_t offset)
 {
-    return region_part(whole, 0, (uint64_t)shape_size(stage->pass.node->out) * pass->columns.count);
+    return region_part(stages->values, offset * stages->columns_max,
+                       (uint64_t)shape_size(stage->pass.node->out) * pass->columns.count);
 }
 
 static struct region output_of(const struct stages *stages, const struct pass *pass, int32_t idx)
 {
     if (idx < 0)
         return idx == NODE_SAMPLE ? pass->x : (struct region){0, 0};
-    return values_of(&stages->list[idx], pass, stages->list[idx].y);
+    return values_of(stages, &stages->list[idx], pass, stages->list[idx].y);
 }
 
 /* For the next reader that the backward pass reaches. */
@@ -148,7 +180,7 @@ static struct gpu_gradient next_gradient(struct stages *stages, const struct pas
     struct stage *stage = &stages->list[idx];
     const bool adds = stage->readers_left-- < stage->readers;
 
-    return (struct gpu_gradient){.region = values_of(stage, pass, stage->dy),
+    return (struct gpu_gradient){.region = values_of(stages, stage, pass, stage->dy),
                                  .adds = adds,
                                  .gate = stage->readers_left == 0 ? stage->pass.activation : NULL,
                                  .input = output_of(stages, pass, idx)};
@@ -197,7 +229,7 @@ static void record_backward(struct stages *stages, const struct pass *pass, int3
     const struct stage *stage = &stages->list[idx];
     struct gpu_pass backward = pass_of(stages, pass, idx);
 
-    backward.dy = values_of(stage, pass, stage->dy);
+    backward.dy = values_of(stages, stage, pass, stage->dy);
     for (int k = 0; k < 2; k++)
         backward.dx[k] = next_gradient(stages, pass, stage->input[k]);
     ops[backward.node->layer.kind]->backward(&backward);

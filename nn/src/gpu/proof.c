@@ -11,6 +11,7 @@
 #include "../base/sizes.h"
 #include "../model/fingerprint.h"
 
+#include <float.h>
 #include <math.h>
 #include <stdlib.h>
 #include <string.h>
@@ -102,6 +103,12 @@ static bool are_same(const float *a, const float *b, size_t count)
     return true;
 }
 
+static int lack_memory(struct nn_executor *executor)
+{
+    return executor_check(executor, nn_fail(&executor->error, NN_ENOMEM, NULL,
+                                            "the host lacks the memory to test it"));
+}
+
 static int check(struct proof *p, bool is_right, const char *what)
 {
     struct nn_executor *executor = p->executor;
@@ -110,6 +117,45 @@ static int check(struct proof *p, bool is_right, const char *what)
         return executor->status;
     return executor_check(executor, nn_fail(&executor->error, NN_EDEVICE, NULL,
                                             "it computes other bits than the CPU for %s", what));
+}
+
+static int play_once(struct nn_executor *executor, struct recorder *recorder)
+{
+    struct nn_device *device = executor->device;
+    struct device_graph *graph = NULL;
+    struct recording recording;
+    int err = recorder_finish(recorder, &recording);
+
+    if (err == 0) {
+        err = device->driver->record(device, executor->memory, recording.launches, recording.count,
+                                     &graph);
+    }
+    if (err == 0)
+        err = device->driver->play(device, graph);
+    device->driver->release_graph(device, graph);
+    return executor_check(executor, err);
+}
+
+/* OpenCL may ignore the request to flush.  A model would show that only late in a run. */
+static int prove_flushing(struct proof *p)
+{
+    struct nn_executor *executor = p->executor;
+    struct recorder *recorder = recorder_new(executor->resident.end, executor->device->processors);
+    const float terms[2] = {1.5f * FLT_MIN, -FLT_MIN};
+    union {
+        float value;
+        uint32_t bits; /* this thread would take a subnormal value for zero */
+    } sum = {.value = 1.0f};
+
+    if (recorder == NULL)
+        return lack_memory(executor);
+    const struct region parts = recorder_take(recorder, 2);
+
+    gpu_add_vectors(recorder, parts, 2, region_part(parts, 0, 1));
+    if (executor_store(executor, parts, terms) == 0 && play_once(executor, recorder) == 0)
+        executor_fetch(executor, &sum.value, region_part(parts, 0, 1));
+    recorder_free(recorder);
+    return check(p, sum.bits == 0, "subnormal numbers");
 }
 
 static int prove_outputs(struct proof *p)
@@ -200,7 +246,8 @@ static int prove_step(struct proof *p, const struct nn_optim *optim)
 
 static void prove(struct proof *p, const struct nn_optim *optim)
 {
-    if (nn_executor_store(p->executor, NN_WEIGHTS, p->state) < 0 || prove_outputs(p) < 0)
+    if (prove_flushing(p) < 0 || nn_executor_store(p->executor, NN_WEIGHTS, p->state) < 0 ||
+        prove_outputs(p) < 0)
         return;
     if (p->leaves > 0 && prove_gradient(p) == 0 && optim != NULL)
         prove_step(p, optim);
@@ -216,12 +263,10 @@ int nn_executor_prove(struct nn_executor *executor, const struct nn_optim *optim
                       .leaves = leaf == 0 ? 0 : config->batch_max / leaf};
 
     nn_thread_init();
-    if (open_proof(&p) == 0) {
+    if (open_proof(&p) == 0)
         prove(&p, optim);
-    } else {
-        executor_check(executor, nn_fail(&executor->error, NN_ENOMEM, NULL,
-                                         "the host lacks the memory to test it"));
-    }
+    else
+        lack_memory(executor);
     close_proof(&p);
     return executor->status;
 }

@@ -13,8 +13,8 @@ enum {
     REDUCTION_WINDOW = 1024
 };
 
-/* quotient() takes numbers below this, and so a kernel may divide any offset. */
-static const uint64_t places_end = UINT64_C(1) << 31;
+/* quotient() takes numbers below this, so a kernel may divide any offset within a region. */
+static const uint64_t dividends_end = UINT64_C(1) << 31;
 
 struct access {
     struct region region;
@@ -127,6 +127,7 @@ static place note_access(struct recorder *recorder, struct region region, bool w
 
     if (region.count == 0)
         return 0;
+    recorder->has_failed |= region.count >= dividends_end;
     append(recorder, &recorder->accesses, &access, sizeof access);
     return (place)region.at;
 }
@@ -249,7 +250,7 @@ int recorder_finish(struct recorder *recorder, struct recording *out)
     const uint64_t end =
         recorder->taken + (recorder->scratch_total < spread ? recorder->scratch_total : spread);
 
-    if (recorder->has_failed || end >= places_end)
+    if (recorder->has_failed || end > UINT32_MAX)
         return NN_ENOMEM;
     for (size_t i = 0; i < recorder->launches.count; i++) {
         if (launches[i].after_count > 0)
@@ -265,9 +266,10 @@ struct divisor divisor_of(uint64_t by)
     uint32_t shift = 0;
 
     assert(by > 0);
-    if (by >= places_end) /* recorder_finish refuses such a pass */
+    if (by >= dividends_end) /* recorder_finish refuses such a pass */
         return (struct divisor){0};
     while ((UINT64_C(1) << shift) < by)
         shift++;
-    return (struct divisor){(uint32_t)by, (uint32_t)(((places_end << shift) + by - 1) / by), shift};
+    return (struct divisor){(uint32_t)by, (uint32_t)(((dividends_end << shift) + by - 1) / by),
+                            shift};
 }

@@ -171,6 +171,39 @@ static struct nn_result tally_finish(struct tally *tally)
     return result;
 }
 
+/* ---------- one run after another ---------- */
+
+/* Steps or samples that take several runs. */
+struct sequence {
+    size_t count;
+    int (*start)(struct run *run, void *work);       /* from run->first on; it sets run->count */
+    bool (*read)(const struct run *run, void *work); /* false: later runs are of no use */
+    void *work;
+};
+
+static int run_sequence(struct nn_executor *executor, const struct sequence *sequence)
+{
+    struct run runs[SLOTS] = {{.count = 0}};
+    size_t started = 0;
+    bool continues = true;
+
+    for (size_t turn = 0, idle = 0; idle < SLOTS; turn++) {
+        struct run *run = &runs[turn % SLOTS];
+
+        if (run->count > 0 && executor_wait(executor, run->slot) < 0)
+            break;
+        if (run->count > 0 && continues)
+            continues = sequence->read(run, sequence->work);
+        *run = (struct run){.executor = executor, .slot = turn % SLOTS, .first = started};
+        if (started == sequence->count || !continues)
+            idle++;
+        else if (sequence->start(run, sequence->work) < 0)
+            break;
+        started += run->count;
+    }
+    return executor->status;
+}
+
 /* ---------- training ---------- */
 
 static struct program_shape shape_of_share(const struct nn_executor *executor,
@@ -290,10 +323,19 @@ static struct program_shape shape_of_steps(const struct nn_executor *executor,
     return shape;
 }
 
-static int start_steps(struct run *run, const struct nn_step *steps, size_t count,
-                       const struct given_samples *given)
+struct training {
+    const struct nn_step *steps;
+    size_t count;
+    const struct given_samples *given;
+    size_t finite; /* steps so far */
+};
+
+static int start_steps(struct run *run, void *work)
 {
-    const struct program_shape shape = shape_of_steps(run->executor, steps, count);
+    const struct training *training = work;
+    const struct nn_step *steps = training->steps + run->first;
+    const struct program_shape shape =
+        shape_of_steps(run->executor, steps, training->count - run->first);
 
     if (begin_run(run, &shape) < 0)
         return run->executor->status;
@@ -310,22 +352,23 @@ static int start_steps(struct run *run, const struct nn_step *steps, size_t coun
                                                   .clip = step->optim.clip,
                                                   .samples = step->share.count,
                                                   .proximal = step->proximal};
-        if (set_share(run, i, &step->share, given) < 0)
+        if (set_share(run, i, &step->share, training->given) < 0)
             return run->executor->status;
     }
     return submit_run(run, false);
 }
 
-/* Returns the number of the run's steps before the first that is not finite. */
-static size_t read_steps(const struct run *run, const struct nn_step *steps)
+static bool read_steps(const struct run *run, void *work)
 {
+    struct training *training = work;
+    const struct nn_step *steps = training->steps + run->first;
     const struct nn_executor *executor = run->executor;
     const struct frame *frame = &run->program->frame;
     const float *failed = in_frame(run, frame->failed);
 
-    for (size_t i = 0; i < run->count; i++) {
+    for (size_t i = 0; i < run->count; i++, training->finite++) {
         if (!read_leaves(run, i, steps[i].results) || failed[i] != 0.0f)
-            return i;
+            return false;
         if (steps[i].hash != NULL) {
             const struct hash_result *results = in_frame(run, frame->hashes);
 
@@ -333,34 +376,18 @@ static size_t read_steps(const struct run *run, const struct nn_step *steps)
                                                  executor->config.model->parameters);
         }
     }
-    return run->count;
+    return true;
 }
 
 int run_steps(struct nn_executor *executor, const struct nn_step *steps, size_t count,
               const struct given_samples *given, size_t *finite)
 {
-    struct run runs[SLOTS] = {{.count = 0}};
-    size_t started = 0, good = 0;
-    bool is_finite = true;
+    struct training training = {.steps = steps, .count = count, .given = given};
+    const int err =
+        run_sequence(executor, &(struct sequence){count, start_steps, read_steps, &training});
 
-    for (size_t turn = 0, idle = 0; idle < SLOTS; turn++) {
-        struct run *run = &runs[turn % SLOTS];
-
-        if (run->count > 0 && executor_wait(executor, run->slot) < 0)
-            return executor->status;
-        if (run->count > 0 && is_finite) {
-            good += read_steps(run, steps + run->first);
-            is_finite = good == run->first + run->count;
-        }
-        *run = (struct run){.executor = executor, .slot = turn % SLOTS, .first = started};
-        if (started == count || !is_finite)
-            idle++;
-        else if (start_steps(run, steps + started, count - started, given) < 0)
-            return executor->status;
-        started += run->count;
-    }
-    *finite = good;
-    return executor->status;
+    *finite = training.finite;
+    return err;
 }
 
 int nn_executor_train(struct nn_executor *executor, const struct nn_step *steps, size_t count,
@@ -382,8 +409,9 @@ struct forward {
     struct tally tally;
 };
 
-static int start_forward(struct run *run, const struct forward *f)
+static int start_forward(struct run *run, void *work)
 {
+    const struct forward *f = work;
     struct nn_executor *executor = run->executor;
     const bool is_lone = run->first >= f->lone;
     struct program_shape shape = {.kind = f->given ? PROGRAM_INFER : PROGRAM_EVALUATE,
@@ -407,8 +435,9 @@ static int start_forward(struct run *run, const struct forward *f)
     return submit_run(run, f->outputs != NULL);
 }
 
-static void read_forward(const struct run *run, struct forward *f)
+static bool read_forward(const struct run *run, void *work)
 {
+    struct forward *f = work;
     const struct nn_executor_config *config = &run->executor->config;
     const size_t outputs = config->model->outputs, columns = run->program->frame.columns.count;
     const float *from = run->executor->slots[run->slot].outputs;
@@ -424,28 +453,12 @@ static void read_forward(const struct run *run, struct forward *f)
         if (f->tally.result.count == config->test_leaf || sample + 1 == f->count)
             f->results[sample / config->test_leaf] = tally_finish(&f->tally);
     }
+    return true;
 }
 
 static int run_forward(struct nn_executor *executor, struct forward *f)
 {
-    struct run runs[SLOTS] = {{.count = 0}};
-    size_t started = 0;
-
-    for (size_t turn = 0, idle = 0; idle < SLOTS; turn++) {
-        struct run *run = &runs[turn % SLOTS];
-
-        if (run->count > 0 && executor_wait(executor, run->slot) < 0)
-            return executor->status;
-        if (run->count > 0)
-            read_forward(run, f);
-        *run = (struct run){.executor = executor, .slot = turn % SLOTS, .first = started};
-        if (started == f->count)
-            idle++;
-        else if (start_forward(run, f) < 0)
-            return executor->status;
-        started += run->count;
-    }
-    return executor->status;
+    return run_sequence(executor, &(struct sequence){f->count, start_forward, read_forward, f});
 }
 
 int nn_executor_evaluate(struct nn_executor *executor, uint64_t first, uint64_t count,

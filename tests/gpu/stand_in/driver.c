@@ -41,7 +41,8 @@ struct card {
     unsigned queued;  /* work in all of its streams */
     size_t total_len, used_len;
     long calls_left, launches_left, allocations_left; /* before a fault, or NEVER */
-    bool is_lost, has_wrong_bits, is_eager;
+    bool is_lost, is_eager;
+    enum arithmetic arithmetic;
     LIST_HEAD(, allocation) allocations;
 };
 
@@ -210,7 +211,7 @@ unsigned stand_in_context_retain(cuda_context *context, int card)
                                     .calls_left = fault(card, "LOST_AFTER_CALLS", NEVER),
                                     .launches_left = fault(card, "LOST_AFTER_LAUNCHES", NEVER),
                                     .allocations_left = fault(card, "FULL_AFTER", NEVER),
-                                    .has_wrong_bits = fault(card, "WRONG_BITS", 0),
+                                    .arithmetic = (enum arithmetic)fault(card, "WRONG_BITS", 0),
                                     .is_eager = setting("EAGER", 0)};
         if (cards[card].used_len > cards[card].total_len)
             die("STAND_IN_TAKEN_MIB is more than the card's memory");
@@ -344,7 +345,7 @@ static void run_until(struct stream *stream, uint64_t position)
         if (work->graph)
             card->is_lost |= count_down(&card->launches_left);
         if (!card->is_lost && work->graph)
-            graph_run(work->graph, card->has_wrong_bits);
+            graph_run(work->graph, card->arithmetic);
         else if (!card->is_lost)
             memcpy(work->to, work->from, work->len);
         STAILQ_REMOVE_HEAD(&stream->queue, link);

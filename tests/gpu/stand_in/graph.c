@@ -87,7 +87,7 @@ static uint32_t pick(uint32_t first, uint32_t i, uint32_t count)
 }
 
 static void run_nodes(const struct graph *graph, struct graph_node *const *nodes, uint32_t count,
-                      bool has_wrong_bits)
+                      enum arithmetic arithmetic)
 {
     const uint32_t first = graph->runs % 2 ? count - 1 : random_below(count);
 
@@ -97,13 +97,13 @@ static void run_nodes(const struct graph *graph, struct graph_node *const *nodes
         if (node->runs == graph->runs)
             continue;
         node->runs = graph->runs;
-        run_nodes(graph, node->after, node->after_count, has_wrong_bits);
-        launch_run(&node->launch, has_wrong_bits);
+        run_nodes(graph, node->after, node->after_count, arithmetic);
+        launch_run(&node->launch, arithmetic);
     }
 }
 
-void graph_run(struct graph *graph, bool has_wrong_bits)
+void graph_run(struct graph *graph, enum arithmetic arithmetic)
 {
     graph->runs++;
-    run_nodes(graph, graph->nodes, graph->count, has_wrong_bits);
+    run_nodes(graph, graph->nodes, graph->count, arithmetic);
 }

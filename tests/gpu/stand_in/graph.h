@@ -17,6 +17,6 @@ void graph_release(struct graph *graph);
 struct graph_node *graph_add(struct graph *graph, const struct host_launch *launch);
 void graph_add_edge(struct graph_node *earlier, struct graph_node *later);
 
-void graph_run(struct graph *graph, bool has_wrong_bits);
+void graph_run(struct graph *graph, enum arithmetic arithmetic);
 
 #endif

@@ -61,10 +61,6 @@ void copy_floats_async(float *to, const float *from, int count, bool is_real);
 #define COPIES_COMMIT() host_commit_copies()
 #define COPIES_WAIT(n)  host_wait_for_copies(n)
 
-typedef struct __attribute__((aligned(8))) {
-    float x, y;
-} float2;
-
 typedef struct __attribute__((aligned(16))) {
     float x, y, z, w;
 } float4;

@@ -264,7 +264,7 @@ static void run_blocks(const struct host_launch *launch)
         die("%s wrote beyond the global memory", launch->kernel->name);
 }
 
-void launch_run(const struct host_launch *launch, bool has_wrong_bits)
+void launch_run(const struct host_launch *launch, enum arithmetic arithmetic)
 {
     const struct sigaction report = {.sa_sigaction = on_segmentation_fault, .sa_flags = SA_SIGINFO};
     struct sigaction earlier;
@@ -272,8 +272,8 @@ void launch_run(const struct host_launch *launch, bool has_wrong_bits)
 
     sigaction(SIGSEGV, &report, &earlier);
     fegetenv(&environment);
-    fesetround(has_wrong_bits ? FE_TOWARDZERO : FE_TONEAREST);
-    thread_flush_denormals(true);
+    fesetround(arithmetic == ROUNDS_TOWARDS_ZERO ? FE_TOWARDZERO : FE_TONEAREST);
+    thread_flush_denormals(arithmetic != KEEPS_SUBNORMALS);
     run_blocks(launch);
     fesetenv(&environment);
     sigaction(SIGSEGV, &earlier, NULL);

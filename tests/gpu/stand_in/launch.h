@@ -8,6 +8,9 @@
 
 enum { THREADS_MAX = 1024, SHARED_LEN_MAX = 48 << 10, JOB_LEN_MAX = 256 };
 
+/* The values of STAND_IN_WRONG_BITS. */
+enum arithmetic { IS_SOUND, ROUNDS_TOWARDS_ZERO, KEEPS_SUBNORMALS };
+
 struct host_launch {
     const struct host_kernel *kernel;
     uint32_t grid[3];
@@ -18,7 +21,6 @@ struct host_launch {
 
 const struct host_kernel *launch_find_kernel(const char *name); /* NULL: there is none */
 
-/* A card with wrong bits rounds towards zero. */
-void launch_run(const struct host_launch *launch, bool has_wrong_bits);
+void launch_run(const struct host_launch *launch, enum arithmetic arithmetic);
 
 #endif

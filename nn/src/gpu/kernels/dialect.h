@@ -75,7 +75,6 @@ extern SHARED __attribute__((aligned(16))) float shared_floats[];
 #define FMA       __builtin_fmaf
 #define SQRT      __builtin_sqrtf
 #define SQRT64    __builtin_sqrt
-typedef float float2 __attribute__((ext_vector_type(2)));
 typedef float float4 __attribute__((ext_vector_type(4)));
 
 #else
