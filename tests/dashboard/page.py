@@ -116,6 +116,7 @@ def known_values(page, place):
     status = json.loads(path.read_text())
     nodes = [{"id": i, "name": name, "state": "active", "gflops": gflops, "rtt_s": rtt, "resident_bytes": 3 << 19}
              for i, name, gflops, rtt in ((1, "n10", 30, 0.0002), (2, "n9", 10, 0.0009996), (3, MARKUP, 31, 0.05))]
+    nodes[0] |= {"card": MARKUP, "card_used_bytes": 1 << 29, "card_memory_bytes": 1 << 33, "card_load": 0.75}
     path.write_text(json.dumps(status | {
         "nodes": nodes, "links": [[1, 2, 0.004, 0.05, 2e6]], "bottleneck": {"text": MARKUP},
         "curves": {"loss": [[1000, 2, 2, 2], [2000, 0.5, 0.25, 0.75]]},
@@ -126,6 +127,7 @@ def known_values(page, place):
     assert page.rows("#nodes") == [["n9", "ended", "▼ 10", "1.5 MiB", "1 ms"],
                                    ["n10", "ended", "30", "1.5 MiB", "200 µs"],
                                    [MARKUP, "ended", "31", "1.5 MiB", "▲ 50 ms"]]
+    assert page.rows("#cards") == [["n10", MARKUP, "512 MiB", "8 GiB", "75%"]]
     page.enter("#event-filter", "IMG")
     assert [row[1] for row in page.rows("#events")] == [MARKUP]
     page.hover("#loss svg", 0.95, 0.5)
