@@ -132,11 +132,21 @@ static void wire_duration(struct wire_cursor *c, uint64_t *ns)
     wire_check(c, is_in_range && (float)*ns >= rounded);
 }
 
-static void wire_card_costs(struct wire_cursor *c, struct card_costs *costs)
+static bool has_card_part(const struct status *status)
 {
+    return status->card.leaf_ns > 0 || status->is_opening_card;
+}
+
+static void wire_card_part(struct wire_cursor *c, struct status *status)
+{
+    struct card_costs *costs = &status->card;
+
     wire_duration(c, &costs->fixed_ns);
     wire_duration(c, &costs->leaf_ns);
     wire_duration(c, &costs->step_ns);
+    wire_duration(c, &status->series_step_ns);
+    wire_bool(c, &status->is_opening_card);
+    wire_check(c, has_card_part(status));
     wire_check(c, costs->leaf_ns > 0 || (costs->fixed_ns == 0 && costs->step_ns == 0));
 }
 
@@ -168,9 +178,8 @@ void wire_status(struct wire_cursor *c, struct status *status)
     wire_u32(c, &status->divergence_ppm);
     wire_duration(c, &status->cpu_wait_ns);
     wire_narrow(c, &status->threads, 2);
-    wire_card_costs(c, &status->card);
-    wire_duration(c, &status->series_step_ns);
-    wire_bool(c, &status->is_opening_card);
+    if (c->is_reading ? c->left > 0 : has_card_part(status))
+        wire_card_part(c, status);
 }
 
 bool status_decode(struct status *out, const uint8_t *body, size_t len)

@@ -137,7 +137,7 @@ struct status {
     struct span workers;                              /* whose state it holds */
     uint32_t divergence_ppm; /* the workers' distance from their mean, relative to the weights */
     uint64_t cpu_wait_ns;    /* in all steps of the RUN: its threads were ready, but had no CPU */
-    struct card_costs card;
+    struct card_costs card;  /* these three are sent only by a node that has or opens a card */
     uint64_t series_step_ns; /* as card.step_ns, but of the steps of the RUN */
     bool is_opening_card;    /* in the background; its next work takes the card into use */
     uint32_t links_count;

@@ -117,7 +117,7 @@ static size_t encode_status(const struct status *status)
     return w.len;
 }
 
-START_TEST(training__status_has_its_golden_bytes_and_one_length)
+START_TEST(training__status_has_its_golden_bytes_and_an_optional_card)
 {
     static const char golden[] = "010900000000000000aa00000000000000bb0000000000000006000000000000"
                                  "004600000000000000000000000000e03f030000000000000050000000000000"
@@ -126,13 +126,17 @@ START_TEST(training__status_has_its_golden_bytes_and_one_length)
                                  "00000000000100080000fa000000"
                                  "08000000000000000100020003000000000010410a00"
                                  "0000803f00000040000040400000804001";
-    const size_t len = encode_status(&status_example);
+    const size_t len = encode_status(&status_example), card_len = 17;
     struct status out;
 
     expect_bytes(len, golden);
     for (size_t n = 0; n <= len + 1; n++)
-        ck_assert_int_eq(status_decode(&out, bytes, n), n == len);
+        ck_assert_int_eq(status_decode(&out, bytes, n), n == len || n == len - card_len);
     expect_bytes(encode_status(&out), golden);
+    memset(bytes + len - card_len, 0, card_len);
+    ck_assert(!status_decode(&out, bytes, len));
+    ck_assert(status_decode(&out, bytes, len - card_len));
+    ck_assert_uint_eq(encode_status(&out), len - card_len);
 }
 END_TEST
 
@@ -195,7 +199,7 @@ int main(void)
     tcase_add_test(tcase, training__view_has_its_golden_bytes_and_one_length);
     tcase_add_test(tcase, training__view_has_a_layout_only_if_that_changes_its_routes);
     tcase_add_test(tcase, training__view_out_of_range_is_rejected);
-    tcase_add_test(tcase, training__status_has_its_golden_bytes_and_one_length);
+    tcase_add_test(tcase, training__status_has_its_golden_bytes_and_an_optional_card);
     tcase_add_test(tcase, training__status_out_of_range_is_rejected);
     tcase_add_test(tcase, training__the_largest_view_fits_and_needs_a_sparse_schedule);
     tcase_add_test(tcase, training__report_has_its_golden_bytes);

@@ -300,13 +300,15 @@ def panel_chunk(kind: int) -> bytes:
 def cluster_messages():
     join = struct.pack("<QI", 77, 4) + text("node-1")
     view = struct.pack("<BHHBHHHI16xH", 2, 1, 2, 1, 4, 1, 0, 2048, 7171)
-    status = struct.pack("<BQ124xBII", 1, 9, 1, 2048, 250)
+    status = struct.pack("<BQ124xBII22x4fB", 1, 9, 1, 2048, 250, 600, 2, 40, 45, 0)
+    metrics = struct.pack("<18fIB3sI5f", *[0.5] * 18, 0, 3, b"gpu", 0, *[0.5] * 5)
     put("message", {
         "join": message(1, join), "welcome": message(2, welcome()),
         "product": message(2, struct.pack("<Q", 4096) + b"Zen", aux=1),
         "refuse": message(3, text("the run is full")), "ready": message(4, bytes(8) + b"\1\0"),
         "view": message(20, view), "status": message(14, status), "chunk": message(8, bytes(40)),
         "evaluated": message(10, struct.pack("<dI", 0.5, 3) * 2, count=2), "bye": message(16),
+        "metrics": message(120, metrics),
         "block": message(12, PRODUCT), "peers": message(50, PEERS), "part": message(8, panel_chunk(1) + bytes(16)),
     })
 
