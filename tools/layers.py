@@ -50,6 +50,7 @@ LAYERS = {
     "nn/src/gpu/":          ({"nn/include/", "nn/src/formulas/", "nn/src/gpu/", "nn/src/dataset/augment.h"} | ENGINE_BASE,
                              TEXT),
     "nn/src/gpu/kernels/":  ({"nn/src/formulas/"},           {"stdbool.h", "stdint.h", "host_dialect.h"}),
+    "nn/src/gpu/drivers/opencl.c": ({"nn/include/", "nn/src/gpu/"} | ENGINE_BASE, TEXT | {"sched.h", "stdatomic.h"}),
     "nn/src/gpu/drivers/support.c": ({"nn/include/", "nn/src/gpu/"} | ENGINE_BASE, TEXT | {"stdatomic.h", "unistd.h"}),
     "nn/src/base/":         ({"nn/include/", "nn/src/formulas/", "nn/src/base/"}, TEXT),
     "nn/src/model/":        ({"nn/include/", "nn/src/formulas/"} | ENGINE_BASE, TEXT),

@@ -79,7 +79,7 @@ static void shrink_memory(struct nn_device *device, const struct workload *workl
         outcome_close(&got);
     }
     ck_assert_int_eq(err, NN_ENOMEM);
-    ck_assert_ptr_nonnull(strstr(error.text, "not enough for this model"));
+    ck_assert_ptr_nonnull(strstr(error.text, "its driver does not allocate"));
     ck_assert_uint_eq(device->used_len, 0);
     outcome_close(&expected);
     device->allocation_max = ample;

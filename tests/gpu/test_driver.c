@@ -219,10 +219,39 @@ START_TEST(driver__names_a_missing_kernel_and_stays_failed)
 }
 END_TEST
 
+static void *use_own_device(void *wrong)
+{
+    struct rig own;
+    const struct launch launch = rig_launch("test_add", plain_job);
+
+    if (rig_open(&own, kind, 0) == 0 && rig_run(&own, &launch, 1) == 0)
+        *(uint32_t *)wrong = rig_wrong_sums(&own, RIG_BLOCKS, (float)plain_job.addend);
+    rig_close(&own);
+    return NULL;
+}
+
+/* It has no fixture, so the threads are the first to start the driver. */
+START_TEST(driver__starts_in_several_threads_at_once)
+{
+    enum { THREADS = 4 };
+    pthread_t threads[THREADS];
+    uint32_t wrong[THREADS];
+
+    for (size_t i = 0; i < THREADS; i++) {
+        wrong[i] = UINT32_MAX;
+        ck_assert_int_eq(pthread_create(&threads[i], NULL, use_own_device, &wrong[i]), 0);
+    }
+    for (size_t i = 0; i < THREADS; i++) {
+        pthread_join(threads[i], NULL);
+        ck_assert_uint_eq(wrong[i], 0);
+    }
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("driver");
-    TCase *tests = tcase_create("driver");
+    TCase *tests = tcase_create("driver"), *starts = tcase_create("start");
 
     if (argc > 1 && strcmp(argv[1], "opencl") == 0)
         kind = NN_DEVICE_OPENCL;
@@ -237,7 +266,9 @@ int main(int argc, char **argv)
     tcase_add_test(tests, driver__serves_a_different_thread);
     tcase_add_test(tests, driver__keeps_a_forked_child_away_from_the_device);
     tcase_add_test(tests, driver__names_a_missing_kernel_and_stays_failed);
+    tcase_add_loop_test(starts, driver__starts_in_several_threads_at_once, 0, 3);
     suite_add_tcase(suite, tests);
+    suite_add_tcase(suite, starts);
 
     SRunner *runner = srunner_create(suite);
     srunner_run_all(runner, CK_ENV);

@@ -20,7 +20,7 @@ static const struct refusal {
     {NN_DEVICE_CUDA, .lacks_library = true, .message = "NVIDIA's driver was not found"},
     {NN_DEVICE_CUDA, .missing_symbol = "cuGraphInstantiateWithFlags",
      .message = "too old, as it lacks cuGraphInstantiateWithFlags; version 470 or later"},
-    {NN_DEVICE_OPENCL, .lacks_library = true, .message = "OpenCL was not found"},
+    {NN_DEVICE_OPENCL, .lacks_library = true, .message = "OpenCL could not be loaded"},
     {NN_DEVICE_OPENCL, .missing_symbol = "clEnqueueMarkerWithWaitList",
      .message = "version 1.2 or later is needed"},
     {NN_DEVICE_OPENCL, .message = "no OpenCL device was found"},

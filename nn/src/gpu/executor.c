@@ -186,6 +186,37 @@ static int allocate(struct nn_executor *executor, uint64_t limit, uint64_t sampl
     return err;
 }
 
+static unsigned long long mib_of(uint64_t floats)
+{
+    return div_ceil(floats * sizeof(float), 1 << 20);
+}
+
+/* Says why the model does not fit beside `reserve`, in floats that are `available`. */
+static int refuse(struct nn_executor *executor, uint64_t available, uint64_t reserve)
+{
+    struct needs least = {.rows = 0};
+
+    executor->resident = resident_of(&executor->config, 1, executor->device->processors);
+    if (!try_forward(executor, FORWARD_MIN, UINT64_MAX, &least) ||
+        (executor->config.batch_max > 0 && !try_training(executor, 1, UINT64_MAX, &least))) {
+        return nn_fail(&executor->error, NN_ENOMEM, NULL,
+                       "this model is too large for any card: its state and one leaf may take at "
+                       "most 16 GiB, and a convolution may have at most 65535 groups");
+    }
+    const uint64_t needed = least.end + least.rows;
+
+    if (needed + reserve <= available) {
+        return nn_fail(&executor->error, NN_ENOMEM, NULL,
+                       "it has %llu MiB free, but its driver does not allocate the %llu MiB that "
+                       "this model needs, as can happen under ulimit -v",
+                       mib_of(available), mib_of(needed));
+    }
+    return nn_fail(&executor->error, NN_ENOMEM, NULL,
+                   "it has %llu MiB free, which is not enough for this model: that needs %llu MiB, "
+                   "and %llu MiB are left for other programs",
+                   mib_of(available), mib_of(needed), mib_of(reserve));
+}
+
 /* Free memory can shrink at any time, so a refusal is answered by asking for less. */
 static int take_device_memory(struct nn_executor *executor, struct needs *needs)
 {
@@ -203,16 +234,7 @@ static int take_device_memory(struct nn_executor *executor, struct needs *needs)
         limit = needs->end - needs->end / 4;
         err = allocate(executor, limit, limit, needs);
     }
-    if (err != NN_EINVAL)
-        return err;
-    if (!fit_training(executor, UINT64_MAX, needs)) {
-        return nn_fail(&executor->error, NN_ENOMEM, NULL,
-                       "this model is too large for any card: its state and one leaf may take at "
-                       "most 16 GiB, and a convolution may have at most 65535 groups");
-    }
-    return nn_fail(&executor->error, NN_ENOMEM, NULL,
-                   "it has %llu MiB free, which is not enough for this model",
-                   (unsigned long long)(available * sizeof(float) >> 20));
+    return err == NN_EINVAL ? refuse(executor, available, reserve) : err;
 }
 
 static int take_slots(struct nn_executor *executor, const struct needs *needs)

@@ -38,12 +38,12 @@ struct allocation {
 struct card {
     unsigned references;
     unsigned objects; /* that have not been destroyed */
-    unsigned queued;  /* work in all of its streams */
     size_t total_len, used_len;
     long calls_left, launches_left, allocations_left; /* before a fault, or NEVER */
     bool is_lost, is_eager;
     enum arithmetic arithmetic;
     LIST_HEAD(, allocation) allocations;
+    LIST_HEAD(, work) queued; /* in all of its streams */
 };
 
 /* A copy or a graph. */
@@ -52,7 +52,9 @@ struct work {
     const void *from;
     size_t len;
     struct graph *graph;
+    pthread_t thread; /* that queued it */
     STAILQ_ENTRY(work) link;
+    LIST_ENTRY(work) card_link;
 };
 
 struct stream {
@@ -118,10 +120,15 @@ static void *create(struct card *card, size_t len)
     return allocate_or_die(1, len);
 }
 
+/* Other threads may be running models of their own. */
 static void check_idle(const struct card *card)
 {
-    if (card->queued > 0)
-        die("something was released while work was queued");
+    const struct work *work;
+
+    LIST_FOREACH (work, &card->queued, card_link) {
+        if (pthread_equal(work->thread, pthread_self()))
+            die("something was released while work was queued");
+    }
 }
 
 static unsigned destroy(struct card *card, void *object)
@@ -339,7 +346,7 @@ static void run_until(struct stream *stream, uint64_t position)
 {
     struct card *card = stream->card;
 
-    for (; stream->finished < position; stream->finished++, card->queued--) {
+    for (; stream->finished < position; stream->finished++) {
         struct work *work = STAILQ_FIRST(&stream->queue);
 
         if (work->graph)
@@ -349,6 +356,7 @@ static void run_until(struct stream *stream, uint64_t position)
         else if (!card->is_lost)
             memcpy(work->to, work->from, work->len);
         STAILQ_REMOVE_HEAD(&stream->queue, link);
+        LIST_REMOVE(work, card_link);
         free(work);
     }
 }
@@ -370,7 +378,8 @@ static unsigned enqueue(struct card *card, cuda_stream handle, struct work work)
     *queued = work;
     STAILQ_INSERT_TAIL(&stream->queue, queued, link);
     stream->added++;
-    card->queued++;
+    queued->thread = pthread_self();
+    LIST_INSERT_HEAD(&card->queued, queued, card_link);
     if (card->is_eager)
         run_until(stream, stream->added);
     return end_on_card(card);

@@ -144,7 +144,12 @@ static int start_driver(struct api *api, uint32_t *count, struct nn_error *error
     unsigned status = api->init(0);
     if (status == CUDA_OK)
         status = api->device_count(&found);
-    if (status == CUDA_NO_DEVICE || status == CUDA_STUB_LIBRARY || (status == CUDA_OK && !found))
+    if (status == CUDA_STUB_LIBRARY) {
+        return nn_fail(error, NN_EMISSING, NULL,
+                       "libcuda.so.1 is the CUDA toolkit's stub, and not NVIDIA's driver; check "
+                       "LD_LIBRARY_PATH");
+    }
+    if (status == CUDA_NO_DEVICE || (status == CUDA_OK && !found))
         return nn_fail(error, NN_EMISSING, NULL, "NVIDIA's driver found no card");
     if (status != CUDA_OK) {
         return nn_fail(error, NN_EMISSING, NULL, "NVIDIA's driver cannot start: %s (CUDA error %u)",

@@ -11,6 +11,8 @@
 
 #include <assert.h>
 #include <dlfcn.h>
+#include <sched.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -96,7 +98,7 @@ static int load_library(struct api *api, struct nn_error *error)
     void *library = dlopen("libOpenCL.so.1", RTLD_NOW | RTLD_LOCAL);
 
     if (!library)
-        return nn_fail(error, NN_EMISSING, NULL, "OpenCL was not found: %s", dlerror());
+        return nn_fail(error, NN_EMISSING, NULL, "OpenCL could not be loaded: %s", dlerror());
     const char *missing = driver_resolve(library, symbols, sizeof symbols / sizeof *symbols);
     if (missing) {
         return nn_fail(error, NN_EMISSING, NULL,
@@ -116,25 +118,37 @@ static void add_devices(const struct api *api, void *platform, uint64_t type,
         list->count += found < capacity ? found : capacity;
 }
 
-static int list_devices(struct api *api, struct device_list *list, struct nn_error *error)
+/* PoCL crashes if several threads ask for its devices for the first time, so they take turns. */
+static void find_devices(const struct api *api, struct device_list *list)
 {
     static const uint64_t types[] = {OPENCL_TYPE_GPU, OPENCL_TYPE_ACCELERATOR, OPENCL_TYPE_CPU};
-    static _Atomic long starter;
+    static atomic_flag is_taken = ATOMIC_FLAG_INIT;
     void *platforms[PLATFORMS_MAX];
     unsigned platform_count = 0;
+
+    while (atomic_flag_test_and_set(&is_taken))
+        sched_yield();
+    if (api->platforms(PLATFORMS_MAX, platforms, &platform_count) != OPENCL_OK)
+        platform_count = 0;
+    for (size_t type = 0; type < sizeof types / sizeof *types; type++)
+        for (unsigned i = 0; i < platform_count && i < PLATFORMS_MAX; i++)
+            add_devices(api, platforms[i], types[type], list);
+    atomic_flag_clear(&is_taken);
+}
+
+static int list_devices(struct api *api, struct device_list *list, struct nn_error *error)
+{
+    static _Atomic long starter;
     int err = load_library(api, error);
 
     if (err == 0)
         err = driver_claim(&starter, "OpenCL", error);
     if (err)
         return err;
-    if (api->platforms(PLATFORMS_MAX, platforms, &platform_count) != OPENCL_OK)
-        platform_count = 0;
-    for (size_t type = 0; type < sizeof types / sizeof *types; type++)
-        for (unsigned i = 0; i < platform_count && i < PLATFORMS_MAX; i++)
-            add_devices(api, platforms[i], types[type], list);
+    find_devices(api, list);
     if (list->count == 0)
-        return nn_fail(error, NN_EMISSING, NULL, "no OpenCL device was found (install its driver)");
+        return nn_fail(error, NN_EMISSING, NULL,
+                       "no OpenCL device was found: its driver is missing, or could not start");
     return NN_OK;
 }
 
