@@ -2,8 +2,8 @@
 #include <python/native/model.h>
 
 #include <cluster/util/text.h>
-#include <python/native/stack.h>
 #include <coordinator/job/lifecycle.h>
+#include <python/native/stack.h>
 
 #include <fenv.h>
 #include <string.h>

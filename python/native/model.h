@@ -5,8 +5,8 @@
 /* A loaded model, and the steps that predict.c and sample_file.c share.  The functions return an
  * exit code of the command. */
 
-#include <python/native/predict.h>
 #include <coordinator/inference/loaded_model.h>
+#include <python/native/predict.h>
 
 #include <locale.h>
 

@@ -3,12 +3,12 @@
 
 #include <cluster/util/cache_directory.h>
 #include <cluster/util/text.h>
-#include <python/native/model.h>
 #include <coordinator/job/lifecycle.h>
 #include <coordinator/serve/guarded_map.h>
 #include <coordinator/setup/datasets.h>
 #include <coordinator/setup/table_parts.h>
 #include <nn/internal/file_guard.h>
+#include <python/native/model.h>
 
 #include <string.h>
 

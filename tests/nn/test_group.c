@@ -3,9 +3,9 @@
 #include "nn/internal/group.h"
 
 #include "backward_threads.h"
-#include "nn/src/model/model.h"
 #include "nn/src/cpu/ops/dense.h"
 #include "nn/src/cpu/ops/dense_panels.h"
+#include "nn/src/model/model.h"
 #include "nn/tuning.h"
 #include "suite.h"
 

@@ -75,7 +75,8 @@ class HostedRun(Case):
                 raw, record = json.loads(before[out / ".gradwire/run.json"]), StoredRun(out).read()
                 self.assertEqual(contents(out), before)
                 self.assertEqual([record["ticket"], record["phase"]], [raw["ticket"], Phase.TRAINING])
-                self.assertEqual(record["names"], json.loads(before.get(out / ".gradwire/joiners.json", "[{}]"))[0])
+                apart = json.loads(before.get(out / ".gradwire/joiners.json", "[{}]"))[0]
+                self.assertEqual(record["names"], raw["names"] if "format" in raw else apart)
                 if raw["identity"][0] == "finetune":
                     self.assertEqual(checked(record["settings"]).samples, raw["settings"]["samples"])
 
@@ -143,6 +144,7 @@ class Result(Case):
         for path in paths:
             with self.subTest(path):
                 raw, origin = json.loads(path.read_text()), read_origin(path.parent)._asdict()
+                raw.pop("format", None)
                 self.assertEqual({name: origin[name] for name in raw}, raw)
 
     def test_an_unfinished_run_without_a_record_names_its_base(self):

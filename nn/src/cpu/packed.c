@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include "packed.h"
 
-#include "ops/dense.h"
 #include "nn/internal/merge.h"
+#include "ops/dense.h"
 
 #include <assert.h>
 #include <stdlib.h>

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: MIT
 """Chooses the vectors and the ids among the columns of a file or a data frame. Nothing here imports NumPy.
 
-The coordinator takes a plain table of numbers without asking. `is_in_doubt` in nn/src/readers/loader/matrix_columns.c must
-therefore hold for each column that has an id name here, or is a suspect.
+The coordinator takes a plain table of numbers without asking. `is_in_doubt` in
+nn/src/readers/loader/matrix_columns.c must therefore hold for each column that has an id name here, or is a suspect.
 """
 
 import collections

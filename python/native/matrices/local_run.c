@@ -5,8 +5,6 @@
 #include <cluster/util/clock.h>
 #include <cluster/util/cpu_group.h>
 #include <cluster/util/numbers.h>
-#include <python/native/stack.h>
-#include <python/native/threads.h>
 #include <coordinator/dispatch/block_plan.h>
 #include <coordinator/dispatch/local_task.h>
 #include <coordinator/dispatch/partial_sums.h>
@@ -14,6 +12,8 @@
 #include <coordinator/dispatch/tile_group.h>
 #include <coordinator/dispatch/tile_records.h>
 #include <lib/src/error.h>
+#include <python/native/stack.h>
+#include <python/native/threads.h>
 
 #include <pthread.h>
 #include <sched.h>

@@ -8,8 +8,8 @@
  * plan_in_process), so a result has the command's bits on any number of threads.
  */
 
-#include <python/native/export.h>
 #include <coordinator/dispatch/operation.h>
+#include <python/native/export.h>
 
 /* Loads the BLAS and measures the machine.  It comes first, and may be repeated.  It changes the
  * environment for a moment, so the caller holds the GIL.  Returns a gradwire_status. */

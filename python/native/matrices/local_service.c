@@ -4,11 +4,11 @@
 #include <cluster/runtime/background.h>
 #include <cluster/util/clock.h>
 #include <cluster/util/numbers.h>
-#include <python/native/matrices/local_run.h>
-#include <python/native/stack.h>
 #include <coordinator/serve/call.h>
 #include <lib/src/error.h>
 #include <lib/src/matrix/service_future.h>
+#include <python/native/matrices/local_run.h>
+#include <python/native/stack.h>
 
 #include <pthread.h>
 #include <stdlib.h>

@@ -12,8 +12,8 @@
  * event loop.  The caller's memory is the request's shared buffer, so nothing is copied.
  */
 
-#include <python/native/export.h>
 #include <gradwire/cluster.h>
+#include <python/native/export.h>
 
 #include <stdbool.h>
 

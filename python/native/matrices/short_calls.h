@@ -10,8 +10,8 @@
  * a failure for them to explain.  `threads` is the limit of struct local_threads.
  */
 
-#include <python/native/export.h>
 #include <gradwire/cluster.h>
+#include <python/native/export.h>
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -44,10 +44,10 @@ INLINE float slope(struct activation activation, float dy, float y)
 INLINE void activate4(struct activation activation, float x[4])
 {
     if (activation.kind == ACTIVATION_RELU) {
-        UNROLLED (i, 4)
+        EACH_INDEX (i, 4)
             relu(&x[i], activation.value);
     } else if (activation.kind != ACTIVATION_NONE) {
-        UNROLLED (i, 4)
+        EACH_INDEX (i, 4)
             x[i] = activate(activation, x[i]);
     }
 }
@@ -55,10 +55,10 @@ INLINE void activate4(struct activation activation, float x[4])
 INLINE void slope4(struct activation activation, float dy[4], const float y[4])
 {
     if (activation.kind == ACTIVATION_RELU) {
-        UNROLLED (i, 4)
+        EACH_INDEX (i, 4)
             relu_slope(&dy[i], &y[i], activation.value);
     } else if (activation.kind != ACTIVATION_NONE) {
-        UNROLLED (i, 4)
+        EACH_INDEX (i, 4)
             dy[i] = slope(activation, dy[i], y[i]);
     }
 }
@@ -85,7 +85,7 @@ INLINE void store_gradient4(GLOBAL float *memory, struct gradient_target target,
         load4(earlier, memory + (target.at + offset));
     if (target.gate.kind != ACTIVATION_NONE)
         load4(outputs, memory + (target.gate_outputs + offset));
-    UNROLLED (i, 4)
+    EACH_INDEX (i, 4)
         sums[i] = target.adds ? earlier[i] + values[i] : values[i];
     slope4(target.gate, sums, outputs);
     store4(memory + (target.at + offset), sums);

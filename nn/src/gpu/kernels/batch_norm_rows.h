@@ -69,9 +69,9 @@ INLINE struct norm_chunk load_norm_chunk(GLOBAL const float *memory, struct batc
 {
     struct norm_chunk chunk;
 
-    UNROLLED (k, NORM_DEPTH) {
+    EACH_INDEX (k, NORM_DEPTH) {
         chunk.quads[k] = norm_quad_at(job, row, first + k * row.team + row.member);
-        UNROLLED (i, 4)
+        EACH_INDEX (i, 4)
             chunk.x[k][i] = chunk.second[k][i] = 0.0f;
         if (chunk.quads[k].samples > 0)
             load4(chunk.x[k], memory + (job.x + chunk.quads[k].at));
@@ -87,7 +87,7 @@ INLINE void publish_quad(SHARED float *to, const float terms[4], uint32_t count,
         store4_shared(to, terms);
         return;
     }
-    UNROLLED (i, 4) {
+    EACH_INDEX (i, 4) {
         if (i < count)
             to[i] = terms[i];
     }
@@ -100,7 +100,7 @@ INLINE void publish_norm_chunk(struct norm_chunk chunk, struct batch_norm_job jo
 {
     const bool is_aligned = row.samples % 4 == 0;
 
-    UNROLLED (k, NORM_DEPTH) {
+    EACH_INDEX (k, NORM_DEPTH) {
         const uint32_t count = chunk.quads[k].samples;
         SHARED float *to = row.terms + (count > 0 ? chunk.quads[k].term - first_term : 0);
 
@@ -108,7 +108,7 @@ INLINE void publish_norm_chunk(struct norm_chunk chunk, struct batch_norm_job jo
             undo_before_add(chunk.second[k], chunk.x[k], statistics, job.before_add);
             publish_quad(to + NORM_CHUNK_FLOATS, chunk.second[k], count, is_aligned);
         }
-        UNROLLED (i, 4)
+        EACH_INDEX (i, 4)
             chunk.x[k][i] -= sums == NORM_VALUES ? 0.0f : statistics[NORM_MEAN];
         publish_quad(to, chunk.x[k], count, is_aligned);
     }
@@ -145,7 +145,7 @@ INLINE void add_norm_terms(struct norm_lane *lane, struct norm_row row, uint32_t
 
     ROLLED
     for (; i + (NORM_READS - 1) * SUM_LANES < count; i += NORM_READS * SUM_LANES) {
-        UNROLLED (k, NORM_READS)
+        EACH_INDEX (k, NORM_READS)
             add_norm_term(lane, row.terms + i + k * SUM_LANES, sums);
     }
     for (; i < count; i += SUM_LANES)
@@ -220,7 +220,7 @@ INLINE void norm_rows_forward(GLOBAL float *memory, SHARED float *shared, struct
     for (uint32_t first = 0; first < row.quads; first += team * NORM_DEPTH) {
         const struct norm_chunk chunk = load_norm_chunk(memory, job, row, first, job.other);
 
-        UNROLLED (k, NORM_DEPTH) {
+        EACH_INDEX (k, NORM_DEPTH) {
             if (chunk.quads[k].samples > 0)
                 store_normalized(memory, job, chunk.quads[k].at, chunk.x[k], chunk.second[k],
                                  statistics);
@@ -263,7 +263,7 @@ INLINE void store_norm_gradients(GLOBAL float *memory, struct batch_norm_job job
 {
     const float scale = row.results[NORM_SCALE], shift = row.results[NORM_SHIFT];
 
-    UNROLLED (k, NORM_DEPTH) {
+    EACH_INDEX (k, NORM_DEPTH) {
         float *x = chunk.x[k], *dy = chunk.second[k];
 
         if (chunk.quads[k].samples > 0 && job.d_other.at != 0)
@@ -271,7 +271,7 @@ INLINE void store_norm_gradients(GLOBAL float *memory, struct batch_norm_job job
         if (chunk.quads[k].samples == 0 || job.dx.at == 0)
             continue;
         undo_before_add(dy, x, statistics, job.before_add);
-        UNROLLED (i, 4)
+        EACH_INDEX (i, 4)
             dy[i] =
                 dy[i] * statistics[NORM_SCALE] - ((x[i] - statistics[NORM_MEAN]) * scale + shift);
         store_gradient4(memory, job.dx, chunk.quads[k].at, dy);

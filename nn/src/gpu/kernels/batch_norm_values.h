@@ -29,7 +29,7 @@ INLINE void find_statistics(float statistics[NORM_STATISTICS], GLOBAL const floa
 INLINE void normalize4(float y[4], const float x[4], const float statistics[NORM_STATISTICS],
                        struct activation before_add)
 {
-    UNROLLED (i, 4)
+    EACH_INDEX (i, 4)
         y[i] = (x[i] - statistics[NORM_MEAN]) * statistics[NORM_SCALE] + statistics[NORM_SHIFT];
     activate4(before_add, y);
 }
@@ -41,7 +41,7 @@ INLINE void store_normalized(GLOBAL float *memory, struct batch_norm_job job, ui
     float y[4];
 
     normalize4(y, x, statistics, job.before_add);
-    UNROLLED (i, 4)
+    EACH_INDEX (i, 4)
         y[i] = job.other != 0 ? y[i] + other[i] : y[i];
     activate4(job.activation, y);
     store4(memory + (job.y + at), y);

@@ -7,7 +7,7 @@
 
 /* A loop that is unrolled, so that the arrays which it indexes stay in registers. */
 /* NOLINTBEGIN(bugprone-macro-parentheses): `i` is declared */
-#define UNROLLED(i, count)                                                                         \
+#define EACH_INDEX(i, count)                                                                       \
     UNROLL                                                                                         \
     for (uint32_t i = 0; i < (count); i++)
 /* NOLINTEND(bugprone-macro-parentheses) */
@@ -106,7 +106,7 @@ INLINE float sum_of_lanes(SHARED const float *lanes)
 {
     float four[4];
 
-    UNROLLED (i, 4)
+    EACH_INDEX (i, 4)
         four[i] = (lanes[i] + lanes[i + 8]) + (lanes[i + 4] + lanes[i + 12]);
     return (four[0] + four[2]) + (four[1] + four[3]);
 }

@@ -49,13 +49,13 @@ INLINE void find_sources(struct sources *s, const struct dots_job job, uint32_t 
     s->samples = is_last ? job.samples[1] : job.samples[0];
     s->row_steps = is_last ? job.row_steps[1] : job.row_steps[0];
     s->steps = job.out[0] * s->row_steps.by;
-    UNROLLED (k, ROW_LOADS) {
+    EACH_INDEX (k, ROW_LOADS) {
         const uint32_t unit =
             BLOCK_Z * job.units + least(top + loader + k * LOADERS, job.units - 1);
 
         s->dy[k] = job.dy + unit * job.out[0] * job.out[1] * job.columns.count + leaf;
     }
-    UNROLLED (k, COL_LOADS) {
+    EACH_INDEX (k, COL_LOADS) {
         const uint32_t weight = left + loader + k * LOADERS, upper = quotient(weight, job.taps[1]);
         const uint32_t channel = quotient(upper, job.taps[0]);
         const uint32_t plane = (BLOCK_Z * job.channels + channel) * job.in[0];
@@ -80,13 +80,13 @@ INLINE void load_floats(SHARED float *to, GLOBAL const float *memory, const stru
     const uint32_t x_offset = (in_y * job.in[1] + in_x) * job.columns.count + sample;
     const bool exists = x < job.out[1] && step < s->steps;
 
-    UNROLLED (k, ROW_LOADS) {
+    EACH_INDEX (k, ROW_LOADS) {
         if (ROWS % LOADERS == 0 || loader + k * LOADERS < ROWS) {
             copy_floats_async(to + k * LOADERS * LINE, memory + (exists ? s->dy[k] + dy_offset : 0),
                               count, exists);
         }
     }
-    UNROLLED (k, COL_LOADS) {
+    EACH_INDEX (k, COL_LOADS) {
         const bool is_real =
             exists && in_y + s->tap_y[k] < job.in[0] && in_x + s->tap_x[k] < job.in[1];
 
@@ -118,12 +118,12 @@ INLINE void fill_ones(SHARED float *shared, const struct sources *s)
 {
     const float ones[4] = {1.0f, 1.0f, 1.0f, 1.0f};
 
-    UNROLLED (k, COL_LOADS) {
+    EACH_INDEX (k, COL_LOADS) {
         const uint32_t line = THREAD / LINE_QUADS + k * LOADERS;
 
         if (line >= COLS || s->is_weight[k])
             continue;
-        UNROLLED (stage, STAGES) {
+        EACH_INDEX (stage, STAGES) {
             store4_shared(shared + stage * STAGE_FLOATS + (ROWS + line) * LINE +
                               THREAD % LINE_QUADS * 4,
                           ones);
@@ -137,12 +137,12 @@ INLINE void add_step(float sums[OWN_ROWS][OWN_COLS], SHARED const float *step)
     SHARED const float *b = step + (ROWS + THREAD / SUM_LANES % ACROSS) * LINE + THREAD % SUM_LANES;
     float dy[OWN_ROWS], x[OWN_COLS];
 
-    UNROLLED (i, OWN_ROWS)
+    EACH_INDEX (i, OWN_ROWS)
         dy[i] = a[i * DOWN * LINE];
-    UNROLLED (j, OWN_COLS)
+    EACH_INDEX (j, OWN_COLS)
         x[j] = b[j * ACROSS * LINE];
-    UNROLLED (i, OWN_ROWS) {
-        UNROLLED (j, OWN_COLS)
+    EACH_INDEX (i, OWN_ROWS) {
+        EACH_INDEX (j, OWN_COLS)
             sums[i][j] = FMA(dy[i], x[j], sums[i][j]);
     }
 }
@@ -156,7 +156,7 @@ INLINE void store_rows(GLOBAL float *memory, SHARED float *shared, const struct 
     const uint32_t unit = BLOCK_Z * job.units + row;
 
     BARRIER();
-    UNROLLED (j, OWN_COLS)
+    EACH_INDEX (j, OWN_COLS)
         shared[(down * COLS + across + j * ACROSS) * (SUM_LANES + 1) + THREAD % SUM_LANES] =
             sums[j];
     BARRIER();
@@ -188,7 +188,7 @@ INLINE void add_dots(GLOBAL float *memory, SHARED float *shared, const struct do
         BARRIER();
         load_stage(shared + empty, memory, job, &s, first + (STAGES - 1) * DEPTH);
         if (first + DEPTH <= s.steps) {
-            UNROLLED (step, DEPTH)
+            EACH_INDEX (step, DEPTH)
                 add_step(sums, shared + full + step * SUM_LANES);
         } else {
             ROLLED
@@ -198,7 +198,7 @@ INLINE void add_dots(GLOBAL float *memory, SHARED float *shared, const struct do
         empty = full;
         full = full == (STAGES - 1) * STAGE_FLOATS ? 0 : full + STAGE_FLOATS;
     }
-    UNROLLED (i, OWN_ROWS)
+    EACH_INDEX (i, OWN_ROWS)
         store_rows(memory, shared, job, sums[i], top + i * DOWN, left);
 }
 

@@ -18,14 +18,14 @@ KERNEL(drop_values, dropout_job, ELEMENT_THREADS, 4)
 
     if (first >= job.values)
         return;
-    UNROLLED (i, DROPOUT_VALUES)
+    EACH_INDEX (i, DROPOUT_VALUES)
         x[i] = first + i < job.values ? memory[job.x + (first + i) * columns + column] : 0.0f;
     philox(job.seed, ids[column], job.purpose | header->step, key);
-    UNROLLED (k, DROPOUT_VALUES / PHILOX_WORDS) {
+    EACH_INDEX (k, DROPOUT_VALUES / PHILOX_WORDS) {
         philox((uint64_t)key[1] << 32 | key[0], first / PHILOX_WORDS + k, job.layer,
                &words[k * PHILOX_WORDS]);
     }
-    UNROLLED (i, DROPOUT_VALUES) {
+    EACH_INDEX (i, DROPOUT_VALUES) {
         const float mask = words[i] < job.limit ? 0.0f : job.scale;
 
         if (first + i < job.values)

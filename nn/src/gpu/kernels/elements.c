@@ -13,7 +13,7 @@ KERNEL(activate_values, activate_job, ELEMENT_THREADS, 6)
     load4(x, memory + (job.x + at));
     if (job.other != 0) {
         load4(other, memory + (job.other + at));
-        UNROLLED (i, 4)
+        EACH_INDEX (i, 4)
             x[i] += other[i];
     }
     activate4(job.activation, x);
@@ -42,7 +42,7 @@ KERNEL(curved_forward, curved_job, ELEMENT_THREADS, 6)
     if (idx >= job.quads)
         return;
     load4(x, memory + (job.x + at));
-    UNROLLED (i, 4) {
+    EACH_INDEX (i, 4) {
         if (!job.is_fast)
             gated(&x[i], job.is_gelu);
         else if (job.is_gelu)
@@ -62,7 +62,7 @@ KERNEL(curved_backward, curved_job, ELEMENT_THREADS, 6)
         return;
     load4(x, memory + (job.x + at));
     load4(dy, memory + (job.dy + at));
-    UNROLLED (i, 4)
+    EACH_INDEX (i, 4)
         gated_slope(&dy[i], &x[i], job.is_gelu);
     store_gradient4(memory, job.dx, at, dy);
 }
@@ -77,8 +77,8 @@ KERNEL(normalize_values, normalize_job, ELEMENT_THREADS, 6)
         return;
     load4(x, memory + (job.x + at));
     /* A variable index would move the job to local memory. */
-    UNROLLED (c, NORMALIZE_CHANNELS) {
-        UNROLLED (i, 4)
+    EACH_INDEX (c, NORMALIZE_CHANNELS) {
+        EACH_INDEX (i, 4)
             x[i] = c == channel ? (x[i] - job.mean[c]) * job.scale[c] + 0.0f : x[i];
     }
     store_gradient4(memory, job.to, at, x);

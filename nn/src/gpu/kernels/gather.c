@@ -62,13 +62,13 @@ KERNEL(gather, gather_job, GATHER_THREADS, 2)
         const struct sample_source source = sources[least(left + column, job.columns - 1)];
         float values[GATHER_VALUES / WARP];
 
-        UNROLLED (k, GATHER_VALUES / WARP)
+        EACH_INDEX (k, GATHER_VALUES / WARP)
             values[k] = value_of(memory, shared, job, source, top + k * WARP + lane);
-        UNROLLED (k, GATHER_VALUES / WARP)
+        EACH_INDEX (k, GATHER_VALUES / WARP)
             tile[column * LINE + k * WARP + lane] = values[k];
     }
     BARRIER();
-    UNROLLED (k, GATHER_VALUES / WARPS) {
+    EACH_INDEX (k, GATHER_VALUES / WARPS) {
         const uint32_t value = k * WARPS + warp, idx = top + value;
         const place row = idx < job.inputs ? job.x + idx * job.columns
                                            : job.answers + (idx - job.inputs) * job.columns;

@@ -27,12 +27,12 @@ KERNEL(hash_blocks, hash_job, HASH_THREADS, 2)
         results_of(memory, job)->tail[idx] = memory[job.weights + job.count - tail + idx];
     if (block >= job.blocks)
         return;
-    UNROLLED (stripe, HASH_STRIPES) {
+    EACH_INDEX (stripe, HASH_STRIPES) {
         const uint32_t offset = block * HASH_BLOCK_FLOATS + stripe * HASH_SUM_FLOATS + 2 * lane;
         float words[4];
 
         load4(words, memory + (job.weights + offset));
-        UNROLLED (k, 2) {
+        EACH_INDEX (k, 2) {
             const uint64_t value =
                 (uint64_t)bits_of(words[2 * k + 1]) << 32 | bits_of(words[2 * k]);
             const uint64_t keyed = value ^ constants_of(memory, job)->secret[stripe + lane + k];
@@ -41,7 +41,7 @@ KERNEL(hash_blocks, hash_job, HASH_THREADS, 2)
             sums[1 - k] += value;
         }
     }
-    UNROLLED (k, 2)
+    EACH_INDEX (k, 2)
         ((GLOBAL uint64_t *)(GLOBAL void *)(memory + job.sums))[2 * idx + k] = sums[k];
 }
 
@@ -50,7 +50,7 @@ INLINE void fetch_chunk(SHARED float *shared, GLOBAL const float *memory, const 
 {
     const uint32_t floats = job.blocks * HASH_SUM_FLOATS;
 
-    UNROLLED (k, CHUNK_FLOATS / 4 / HASH_THREADS) {
+    EACH_INDEX (k, CHUNK_FLOATS / 4 / HASH_THREADS) {
         const uint32_t within = (k * HASH_THREADS + THREAD) * 4, at = chunk * CHUNK_FLOATS + within;
 
         if (at < floats) {
@@ -84,7 +84,7 @@ KERNEL(hash_chain, hash_job, HASH_THREADS, 1)
         BARRIER();
         fetch_chunk(shared, memory, job, chunk + 1);
         for (; block + AT_ONCE <= count; block += AT_ONCE) {
-            UNROLLED (k, AT_ONCE)
+            EACH_INDEX (k, AT_ONCE)
                 lane = scramble(lane + sums[(block + k) * HASH_LANES + THREAD], key);
         }
         for (; block < count; block++)

@@ -13,7 +13,7 @@ INLINE float layer_mean(SHARED float *shared, GLOBAL const float *x, struct stri
     ROLLED
     for (uint32_t first = 0; first < s.rows; first += STRIP_CHUNK) {
         strip_load(terms, x, s, first);
-        UNROLLED (k, STRIP_DEPTH) {
+        EACH_INDEX (k, STRIP_DEPTH) {
             if (!in_lanes && strip_has(s, first, k))
                 terms[k] /= (float)s.rows;
         }
@@ -31,7 +31,7 @@ INLINE float layer_inverse(SHARED float *shared, GLOBAL const float *x, struct s
     ROLLED
     for (uint32_t first = 0; first < s.rows; first += STRIP_CHUNK) {
         strip_load(terms, x, s, first);
-        UNROLLED (k, STRIP_DEPTH)
+        EACH_INDEX (k, STRIP_DEPTH)
             terms[k] = (terms[k] - mean) * (terms[k] - mean);
         sum = strip_sum_chunk(shared, s, first, &terms, in_lanes, sum);
     }
@@ -58,7 +58,7 @@ KERNEL(layer_norm_forward, layer_norm_job, STRIP_THREADS, 4)
         strip_load(x, memory + job.x, s, first);
         strip_load_rows(weight, memory, job.weight, s, first, 0.0f);
         strip_load_rows(bias, memory, job.bias, s, first, 0.0f);
-        UNROLLED (k, STRIP_DEPTH) {
+        EACH_INDEX (k, STRIP_DEPTH) {
             const float y = (x[k] - mean) * inverse * weight[k] + bias[k];
 
             if (strip_has(s, first, k))
@@ -79,7 +79,7 @@ INLINE void load_layer_slopes(float normal[STRIP_DEPTH], float g[STRIP_DEPTH],
     strip_load(normal, memory + job.x, s, first);
     strip_load(g, memory + job.dy, s, first);
     strip_load_rows(weight, memory, job.weight, s, first, 0.0f);
-    UNROLLED (k, STRIP_DEPTH) {
+    EACH_INDEX (k, STRIP_DEPTH) {
         normal[k] = (normal[k] - mean) * inverse;
         g[k] *= weight[k];
     }
@@ -97,7 +97,7 @@ KERNEL(layer_norm_backward, layer_norm_job, STRIP_THREADS, 4)
         float terms[2][STRIP_DEPTH];
 
         load_layer_slopes(normal, g, memory, job, s, first);
-        UNROLLED (k, STRIP_DEPTH) {
+        EACH_INDEX (k, STRIP_DEPTH) {
             terms[0][k] = strip_has(s, first, k) ? g[k] / (float)s.rows : 0.0f;
             terms[1][k] = terms[0][k] * normal[k];
         }
@@ -110,7 +110,7 @@ KERNEL(layer_norm_backward, layer_norm_job, STRIP_THREADS, 4)
     ROLLED
     for (uint32_t first = 0; first < s.rows; first += STRIP_CHUNK) {
         load_layer_slopes(normal, g, memory, job, s, first);
-        UNROLLED (k, STRIP_DEPTH) {
+        EACH_INDEX (k, STRIP_DEPTH) {
             const float dx = inverse * (g[k] - sum - normal[k] * moment);
 
             if (strip_has(s, first, k))
@@ -142,7 +142,7 @@ KERNEL(layer_norm_sums, layer_norm_job, LAYER_SUMS_THREADS, 4)
             load4(mean, memory + (job.kept + column));
             load4(inverse, memory + (job.kept + job.columns.count + column));
         }
-        UNROLLED (i, 4) {
+        EACH_INDEX (i, 4) {
             const bool exists = sample + i < samples;
             const float term = exists ? dy[i] : 0.0f;
 

@@ -33,7 +33,7 @@ INLINE void smooth_targets(float targets[STRIP_DEPTH], GLOBAL const float *memor
                            struct loss_job job, struct strip s, uint32_t first, uint32_t label)
 {
     strip_load_rows(targets, memory, job.class_weights, s, first, 1.0f);
-    UNROLLED (k, STRIP_DEPTH)
+    EACH_INDEX (k, STRIP_DEPTH)
         targets[k] *= job.rest * (strip_row(s, first, k) == label ? 1.0f : 0.0f) + job.spread;
 }
 
@@ -56,7 +56,7 @@ INLINE double entropy_sums(GLOBAL const float *memory, SHARED float *shared, str
 
         strip_load(powers, memory + job.outputs, s, first);
         smooth_targets(targets, memory, job, s, first, label);
-        UNROLLED (k, STRIP_DEPTH) {
+        EACH_INDEX (k, STRIP_DEPTH) {
             powers[k] -= largest;
             terms[ENTROPY_MATCHES][k] = targets[k] * powers[k];
             if (strip_has(s, first, k))
@@ -79,7 +79,7 @@ INLINE void store_entropy_delta(GLOBAL float *memory, struct loss_job job, struc
 
         strip_load(z, memory + job.outputs, s, first);
         smooth_targets(targets, memory, job, s, first, label);
-        UNROLLED (k, STRIP_DEPTH) {
+        EACH_INDEX (k, STRIP_DEPTH) {
             if (!strip_has(s, first, k))
                 continue;
             z[k] -= largest;

@@ -11,8 +11,8 @@ enum { AT_ONCE = 8, LEVELS = 10 }; /* for PARTS_MAX */
 /* The tree over the first `count` values. */
 INLINE float add_some(float values[AT_ONCE], uint32_t count)
 {
-    UNROLLED (level, 3) {
-        UNROLLED (k, AT_ONCE) {
+    EACH_INDEX (level, 3) {
+        EACH_INDEX (k, AT_ONCE) {
             const uint32_t right = k + (1u << level);
 
             if (k % (2u << level) == 0 && right < count)
@@ -33,7 +33,7 @@ KERNEL(add_parts, parts_job, PARTS_THREADS, 4)
     for (uint32_t first = 0; first < job.part_count; first += AT_ONCE) {
         float values[AT_ONCE];
 
-        UNROLLED (k, AT_ONCE)
+        EACH_INDEX (k, AT_ONCE)
             values[k] = memory[job.parts + least(first + k, job.part_count - 1) * job.stride + i];
         sum = add_some(values, job.part_count - first);
         if (first + AT_ONCE >= job.part_count)

@@ -82,7 +82,7 @@ INLINE uint32_t channel_offset(struct pool_spot spot, struct divisor height, str
 /* The first of equals stays; a NaN beats all. */
 INLINE void take_larger(float best[4], float chosen[4], const float x[4], float pixel)
 {
-    UNROLLED (i, 4) {
+    EACH_INDEX (i, 4) {
         /* NOLINTNEXTLINE(misc-redundant-expression): true for a NaN */
         const bool is_larger = x[i] > best[i] || x[i] != x[i];
 
@@ -105,7 +105,7 @@ KERNEL(max_pool_forward, pool_job, ELEMENT_THREADS, 4)
     if (idx >= job.quads)
         return;
     /* A window of nothing but -infinity chooses its first tap, even if that is padding. */
-    UNROLLED (i, 4) {
+    EACH_INDEX (i, 4) {
         best[i] = float_of(0xff800000u);
         chosen[i] = begins_in_padding ? -1.0f : (float)(walk.row * walk.width + walk.col);
     }
@@ -113,17 +113,17 @@ KERNEL(max_pool_forward, pool_job, ELEMENT_THREADS, 4)
     while (walk_has_pixel(&walk)) {
         float x[MAX_POOL_LOADS][4], pixels[MAX_POOL_LOADS];
 
-        UNROLLED (k, MAX_POOL_LOADS) {
+        EACH_INDEX (k, MAX_POOL_LOADS) {
             const bool exists = walk_has_pixel(&walk);
             const uint32_t pixel = walk_next(&walk);
 
             pixels[k] = (float)pixel;
-            UNROLLED (i, 4)
+            EACH_INDEX (i, 4)
                 x[k][i] = float_of(0xff800000u);
             if (exists)
                 load4(x[k], memory + (from + pixel * columns));
         }
-        UNROLLED (k, MAX_POOL_LOADS)
+        EACH_INDEX (k, MAX_POOL_LOADS)
             take_larger(best, chosen, x[k], pixels[k]);
     }
     activate4(job.activation, best);
@@ -151,7 +151,7 @@ KERNEL(max_pool_backward, pool_job, ELEMENT_THREADS, 4)
 
         load4(dy, memory + (job.dy + at));
         load4(chosen, memory + (job.chosen + at));
-        UNROLLED (i, 4)
+        EACH_INDEX (i, 4)
             sum[i] += chosen[i] == pixel ? dy[i] : 0.0f;
     }
     store_gradient4(memory, job.dx, 4 * idx, sum);
@@ -161,22 +161,22 @@ KERNEL(max_pool_backward, pool_job, ELEMENT_THREADS, 4)
 INLINE void add_shares(float sum[4], GLOBAL const float *from, struct pool_walk walk,
                        uint32_t columns, float share, const uint32_t loads)
 {
-    UNROLLED (i, 4)
+    EACH_INDEX (i, 4)
         sum[i] = 0.0f;
     ROLLED
     while (walk_has_pixel(&walk)) {
         float x[MEAN_POOL_LOADS][4] = {{0}};
         bool exists[MEAN_POOL_LOADS];
 
-        UNROLLED (k, loads) {
+        EACH_INDEX (k, loads) {
             exists[k] = walk_has_pixel(&walk);
             const uint32_t at = walk_next(&walk) * columns;
 
             if (exists[k])
                 load4(x[k], from + at);
         }
-        UNROLLED (k, loads) {
-            UNROLLED (i, 4)
+        EACH_INDEX (k, loads) {
+            EACH_INDEX (i, 4)
                 sum[i] = exists[k] ? sum[i] + share * x[k][i] : sum[i];
         }
     }

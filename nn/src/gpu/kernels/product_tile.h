@@ -35,8 +35,8 @@ enum {
 };
 
 #define EACH_SUM                                                                                   \
-    UNROLLED (i, OWN_ROWS)                                                                         \
-        UNROLLED (j, OWN_COLS)
+    EACH_INDEX (i, OWN_ROWS)                                                                       \
+        EACH_INDEX (j, OWN_COLS)
 
 struct sums {
     float at[OWN_ROWS][OWN_COLS] __attribute__((aligned(16)));
@@ -96,7 +96,7 @@ INLINE void load_quad(SHARED float *tile, GLOBAL const float *memory, const stru
                           term < piece.terms);
         return;
     }
-    UNROLLED (e, 4) {
+    EACH_INDEX (e, 4) {
         const bool is_real = (o.is_along ? term + e : term) < piece.terms;
         const uint32_t offset = o.is_along ? e : least(idx + e, o.count - 1);
 
@@ -109,7 +109,7 @@ INLINE void load_operand(SHARED float *tile, GLOBAL const float *memory, const s
 {
     const uint32_t quads = o.side * DEPTH / 4;
 
-    UNROLLED (k, LOADS_MAX) {
+    EACH_INDEX (k, LOADS_MAX) {
         const uint32_t quad = THREAD + k * THREADS;
 
         if ((k + 1) * THREADS <= quads || (k * THREADS < quads && quad < quads))
@@ -139,7 +139,7 @@ INLINE struct corner corner_of(const struct window w, const struct operand x)
 INLINE void load_window(SHARED float *tile, GLOBAL const float *memory, const struct window w,
                         struct corner corner, struct piece piece)
 {
-    UNROLLED (k, COLS * DEPTH / 4 / THREADS) {
+    EACH_INDEX (k, COLS * DEPTH / 4 / THREADS) {
         const uint32_t quad = THREAD + k * THREADS, line = quad / (COLS / 4);
         const uint32_t term = piece.first + line, upper = quotient(term, w.taps_across);
         const uint32_t high = quotient(upper, w.middle), middle = upper - high * w.middle.by;
@@ -162,18 +162,18 @@ INLINE void read_terms(float to[4][OWN_MAX], SHARED const float *tile, const str
     SHARED const float *first =
         tile + (o.is_along ? position_of(o, 0) * LINE + term : term * o.side + position_of(o, 0));
 
-    UNROLLED (k, OWN_MAX) {
+    EACH_INDEX (k, OWN_MAX) {
         float quad[4];
 
         if (k >= o.own)
             continue;
         if (o.is_along) {
             load4_shared(quad, first + distance_of(o, k) * LINE);
-            UNROLLED (t, 4)
+            EACH_INDEX (t, 4)
                 to[t][k] = quad[t];
             continue;
         }
-        UNROLLED (t, 4) {
+        EACH_INDEX (t, 4) {
             SHARED const float *from = first + (t * o.side + distance_of(o, k));
 
             if (o.own < 4)
@@ -199,7 +199,7 @@ INLINE void add_terms(struct sums *sums, SHARED const float *stage, const struct
 
     read_terms(a, stage, b.a, term);
     read_terms(x, stage + floats_of(b.a), b.x, term);
-    UNROLLED (t, 4) {
+    EACH_INDEX (t, 4) {
         if (t < count)
             EACH_SUM sums->at[i][j] = FMA(a[t][i], x[t][j], sums->at[i][j]);
     }
@@ -209,7 +209,7 @@ INLINE void add_piece(struct sums *sums, SHARED const float *stage, const struct
                       uint32_t terms)
 {
     if (terms == DEPTH) {
-        UNROLLED (quad, DEPTH / 4)
+        EACH_INDEX (quad, DEPTH / 4)
             add_terms(sums, stage, b, 4 * quad, 4);
         return;
     }
@@ -234,7 +234,7 @@ INLINE void activate_sums(struct sums *sums, struct activation activation)
     EACH_SUM values[i * OWN_COLS + j] = sums->at[i][j];
     ROLLED
     for (uint32_t k = 0; k < OWN_ROWS * OWN_COLS; k += 2) {
-        UNROLLED (e, 2)
+        EACH_INDEX (e, 2)
             values[k + e] = activate(activation, values[k + e]);
     }
     EACH_SUM sums->at[i][j] = values[i * OWN_COLS + j];
@@ -259,12 +259,12 @@ INLINE void store_quads(GLOBAL float *memory, const struct product_job job, cons
     uint32_t rows[OWN_ROWS], cols[OWN_COLS / 4];
     float other[4];
 
-    UNROLLED (i, OWN_ROWS) {
+    EACH_INDEX (i, OWN_ROWS) {
         const uint32_t row = least(b.a.first + position_of(b.a, i), job.rows - 1);
 
         rows[i] = BLOCK_Z * job.y_batch + row * job.y_stride;
     }
-    UNROLLED (q, OWN_COLS / 4)
+    EACH_INDEX (q, OWN_COLS / 4)
         cols[q] =
             column_offset(job, b.kind, least(b.x.first + position_of(b.x, 4 * q), job.cols - 4));
     if (job.y.adds) {
@@ -431,11 +431,11 @@ INLINE void multiply(GLOBAL float *memory, SHARED float *shared, const struct pr
     struct pipeline pipeline = start_pipeline(memory, job, b);
     struct sums sums;
 
-    UNROLLED (i, OWN_ROWS) {
+    EACH_INDEX (i, OWN_ROWS) {
         const uint32_t row = least(b.a.first + position_of(b.a, i), job.rows - 1);
         const float start = job.start != 0 ? memory[job.start + BLOCK_Z * job.rows + row] : 0.0f;
 
-        UNROLLED (j, OWN_COLS)
+        EACH_INDEX (j, OWN_COLS)
             sums.at[i][j] = start;
     }
     add_leaf(&sums, &pipeline, memory, job, b, job.terms);

@@ -49,7 +49,7 @@ KERNEL(running_norm_backward, batch_norm_job, ELEMENT_THREADS, 4)
     if (job.dx.at == 0)
         return;
     undo_before_add(dy, x, statistics, job.before_add);
-    UNROLLED (i, 4)
+    EACH_INDEX (i, 4)
         dy[i] = dy[i] * statistics[NORM_SCALE] + 0.0f;
     store_gradient4(memory, job.dx, at, dy);
 }

@@ -15,7 +15,7 @@ KERNEL(softmax_forward, softmax_job, STRIP_THREADS, 4)
     ROLLED
     for (uint32_t first = 0; first < s.rows; first += STRIP_CHUNK) {
         strip_load(powers, memory + job.x, s, first);
-        UNROLLED (k, STRIP_DEPTH) {
+        EACH_INDEX (k, STRIP_DEPTH) {
             if (!strip_has(s, first, k))
                 continue;
             powers[k] -= largest;
@@ -33,7 +33,7 @@ KERNEL(softmax_forward, softmax_job, STRIP_THREADS, 4)
     ROLLED
     for (uint32_t first = 0; first < s.rows; first += STRIP_CHUNK) {
         strip_load(powers, y, s, first);
-        UNROLLED (k, STRIP_DEPTH) {
+        EACH_INDEX (k, STRIP_DEPTH) {
             if (!strip_has(s, first, k))
                 continue;
             y[strip_offset(s, first, k)] =
@@ -52,7 +52,7 @@ KERNEL(softmax_backward, softmax_job, STRIP_THREADS, 4)
     for (uint32_t first = 0; first < s.rows; first += STRIP_CHUNK) {
         strip_load(y, memory + job.y, s, first);
         strip_load(dy, memory + job.dy, s, first);
-        UNROLLED (k, STRIP_DEPTH)
+        EACH_INDEX (k, STRIP_DEPTH)
             dy[k] *= y[k];
         sum = strip_sum_chunk(shared, s, first, &dy, false, sum);
     }
@@ -61,7 +61,7 @@ KERNEL(softmax_backward, softmax_job, STRIP_THREADS, 4)
     for (uint32_t first = 0; first < s.rows; first += STRIP_CHUNK) {
         strip_load(y, memory + job.y, s, first);
         strip_load(dy, memory + job.dy, s, first);
-        UNROLLED (k, STRIP_DEPTH) {
+        EACH_INDEX (k, STRIP_DEPTH) {
             if (strip_has(s, first, k))
                 store_gradient(memory, job.dx, strip_offset(s, first, k), y[k] * (dy[k] - sum));
         }

@@ -54,7 +54,7 @@ INLINE uint32_t strip_offset(struct strip s, uint32_t first, uint32_t k)
 INLINE void strip_load(float to[STRIP_DEPTH], GLOBAL const float *matrix, struct strip s,
                        uint32_t first)
 {
-    UNROLLED (k, STRIP_DEPTH)
+    EACH_INDEX (k, STRIP_DEPTH)
         to[k] = strip_has(s, first, k) ? matrix[strip_offset(s, first, k)] : 0.0f;
 }
 
@@ -62,7 +62,7 @@ INLINE void strip_load(float to[STRIP_DEPTH], GLOBAL const float *matrix, struct
 INLINE void strip_load_rows(float to[STRIP_DEPTH], GLOBAL const float *memory, place vector,
                             struct strip s, uint32_t first, float otherwise)
 {
-    UNROLLED (k, STRIP_DEPTH) {
+    EACH_INDEX (k, STRIP_DEPTH) {
         const bool exists = vector != 0 && strip_has(s, first, k);
 
         to[k] = exists ? memory[vector + strip_row(s, first, k)] : otherwise;
@@ -75,8 +75,8 @@ INLINE void strip_publish(SHARED float *shared, float (*terms)[STRIP_DEPTH], con
     SHARED float *to = shared + STRIP_PLANES_AT + THREAD;
 
     BARRIER();
-    UNROLLED (sum, sums) {
-        UNROLLED (k, STRIP_DEPTH)
+    EACH_INDEX (sum, sums) {
+        EACH_INDEX (k, STRIP_DEPTH)
             to[sum * STRIP_PLANE_FLOATS + k * STRIP_THREADS] = terms[sum][k];
     }
     BARRIER();
@@ -104,10 +104,10 @@ enum {
                                                                                                    \
         ROLLED                                                                                     \
         for (; done + STRIP_READS <= (count); done += STRIP_READS) {                               \
-            UNROLLED (next, STRIP_READS)                                                           \
+            EACH_INDEX (next, STRIP_READS)                                                         \
                 (total) += (type)(terms)[(done + next) * (step)];                                  \
         }                                                                                          \
-        UNROLLED (next, STRIP_READS - 1) {                                                         \
+        EACH_INDEX (next, STRIP_READS - 1) {                                                       \
             if (done + next < (count))                                                             \
                 (total) += (type)(terms)[(done + next) * (step)];                                  \
         }                                                                                          \
@@ -130,7 +130,7 @@ INLINE float strip_sum_chunk(SHARED float *shared, struct strip s, uint32_t firs
     strip_publish(shared, terms, 1);
     if (!in_lanes)
         return strip_add(shared, s, first, 1, total);
-    UNROLLED (i, STRIP_CHUNK / SUM_LANES) {
+    EACH_INDEX (i, STRIP_CHUNK / SUM_LANES) {
         const uint32_t row = i * SUM_LANES + s.part;
 
         if (s.part < SUM_LANES && row < strip_chunk_rows(s, first))
@@ -180,7 +180,7 @@ INLINE struct strip_largest strip_find_largest(SHARED float *shared, GLOBAL cons
         float x[STRIP_DEPTH];
 
         strip_load(x, matrix, s, first);
-        UNROLLED (k, STRIP_DEPTH) {
+        EACH_INDEX (k, STRIP_DEPTH) {
             if (strip_has(s, first, k) && x[k] > best.value)
                 best = (struct strip_largest){x[k], strip_row(s, first, k)};
         }

@@ -52,7 +52,7 @@ KERNEL(add_proximal, update_job, UPDATE_THREADS, 4)
     load4(gradient, memory + (job.gradient + first));
     const uint32_t trained = trained_mask(memory, job, first);
 
-    UNROLLED (e, 4) {
+    EACH_INDEX (e, 4) {
         if ((trained >> e & 1) != 0)
             gradient[e] += factor * (weights[e] - anchor[e]);
     }
@@ -92,7 +92,7 @@ KERNEL(sum_squares, update_job, UPDATE_THREADS, 4)
         load4(gradient, memory + (job.gradient + first));
         const uint32_t trained = trained_mask(memory, job, first);
 
-        UNROLLED (e, 4) {
+        EACH_INDEX (e, 4) {
             if ((trained >> e & 1) != 0)
                 sum += square_of(gradient[e]);
         }
@@ -160,7 +160,7 @@ KERNEL(update_weights, update_job, UPDATE_THREADS, 4)
     const struct step moving = record_of(memory, job)->moving;
     const uint32_t trained = trained_mask(memory, job, first);
 
-    UNROLLED (e, 4) {
+    EACH_INDEX (e, 4) {
         struct parameter p = {weights[e], state[0][e], state[1][e]};
 
         if ((trained >> e & 1) != 0)

@@ -56,15 +56,15 @@ INLINE bool is_output(const struct tiles_job job, const struct tile t, uint32_t 
 
 INLINE void store_row(GLOBAL float *memory, place first, uint32_t stride, const float line[PATCH])
 {
-    UNROLLED (j, PATCH)
+    EACH_INDEX (j, PATCH)
         memory[first + j * stride] = line[j];
 }
 
 INLINE void load_points(float points[PATCH][PATCH], GLOBAL const float *memory, place first,
                         uint32_t stride)
 {
-    UNROLLED (i, PATCH) {
-        UNROLLED (j, PATCH)
+    EACH_INDEX (i, PATCH) {
+        EACH_INDEX (j, PATCH)
             points[i][j] = memory[first + (i * PATCH + j) * stride];
     }
 }
@@ -76,15 +76,15 @@ KERNEL(winograd_input, tiles_job, CONV_THREADS, 4)
 
     if (!t.exists)
         return;
-    UNROLLED (j, PATCH) {
-        UNROLLED (i, PATCH) {
+    EACH_INDEX (j, PATCH) {
+        EACH_INDEX (i, PATCH) {
             const bool is_inside = t.top + i < job.size[0] && t.left + j < job.size[1];
 
             line[i] = is_inside ? memory[job.image.at + pixel_of(job, t, i, j)] : 0.0f;
         }
         input_to_points(line, half_done + j, PATCH);
     }
-    UNROLLED (i, PATCH) {
+    EACH_INDEX (i, PATCH) {
         input_to_points(half_done + i * PATCH, line, 1);
         store_row(memory, t.point + i * PATCH * t.point_stride, t.point_stride, line);
     }
@@ -97,13 +97,13 @@ KERNEL(winograd_output_gradient, tiles_job, CONV_THREADS, 4)
 
     if (!t.exists)
         return;
-    UNROLLED (j, TILE) {
-        UNROLLED (i, TILE)
+    EACH_INDEX (j, TILE) {
+        EACH_INDEX (i, TILE)
             line[i] =
                 is_output(job, t, i, j) ? memory[job.image.at + pixel_of(job, t, i, j)] : 0.0f;
         output_to_points(line, half_done + j, TILE);
     }
-    UNROLLED (i, PATCH) {
+    EACH_INDEX (i, PATCH) {
         output_to_points(half_done + i * TILE, line, 1);
         store_row(memory, t.point + i * PATCH * t.point_stride, t.point_stride, line);
     }
@@ -113,7 +113,7 @@ KERNEL(winograd_output_gradient, tiles_job, CONV_THREADS, 4)
 INLINE void load_outputs(float to[TILE * TILE], GLOBAL const float *memory,
                          const struct tiles_job job, const struct tile t, place image)
 {
-    UNROLLED (k, TILE * TILE) {
+    EACH_INDEX (k, TILE * TILE) {
         const bool is_wanted = image != 0 && is_output(job, t, k / TILE, k % TILE);
 
         to[k] = is_wanted ? memory[image + pixel_of(job, t, k / TILE, k % TILE)] : 0.0f;
@@ -135,19 +135,19 @@ KERNEL(winograd_output, tiles_job, CONV_THREADS, 4)
     load_outputs(gates, memory, job, t, job.image.gate_outputs);
     const float bias = job.bias != 0 ? memory[job.bias + BLOCK_Y] : 0.0f;
 
-    UNROLLED (i, PATCH)
+    EACH_INDEX (i, PATCH)
         points_to_output(points[i], half_done + i, PATCH);
-    UNROLLED (j, TILE)
+    EACH_INDEX (j, TILE)
         points_to_output(half_done + j * PATCH, y + j, TILE);
-    UNROLLED (k, TILE * TILE) {
+    EACH_INDEX (k, TILE * TILE) {
         if (job.bias != 0 || job.image.adds)
             y[k] += job.image.adds ? earlier[k] : bias;
     }
-    UNROLLED (i, TILE) {
+    EACH_INDEX (i, TILE) {
         activate4(job.activation, y + i * TILE);
         slope4(job.image.gate, y + i * TILE, gates + i * TILE);
     }
-    UNROLLED (k, TILE * TILE) {
+    EACH_INDEX (k, TILE * TILE) {
         if (is_output(job, t, k / TILE, k % TILE))
             memory[job.image.at + pixel_of(job, t, k / TILE, k % TILE)] = y[k];
     }
@@ -164,15 +164,15 @@ KERNEL(winograd_kernels, kernel_points_job, CONV_THREADS, 4)
 
     if (unit >= job.units || channel >= job.channels)
         return;
-    UNROLLED (j, TAPS) {
-        UNROLLED (i, TAPS) {
+    EACH_INDEX (j, TAPS) {
+        EACH_INDEX (i, TAPS) {
             const uint32_t tap = i * TAPS + j;
 
             line[i] = memory[weights + (job.is_backward ? TAPS * TAPS - 1 - tap : tap)];
         }
         kernel_to_points(line, half_done + j, TAPS);
     }
-    UNROLLED (i, PATCH) {
+    EACH_INDEX (i, PATCH) {
         kernel_to_points(half_done + i * TAPS, line, 1);
         store_row(memory, job.points + idx + i * PATCH * stride, stride, line);
     }
@@ -186,14 +186,14 @@ KERNEL(winograd_kernel_gradient, kernel_gradient_job, CONV_THREADS, 4)
     float points[PATCH][PATCH], half_done[TAPS * PATCH], taps[TAPS * TAPS];
 
     load_points(points, memory, job.sums + BLOCK_Y * job.pairs + pair, job.leaves * job.pairs);
-    UNROLLED (i, PATCH)
+    EACH_INDEX (i, PATCH)
         points_to_kernel(points[i], half_done + i, PATCH);
-    UNROLLED (j, TAPS)
+    EACH_INDEX (j, TAPS)
         points_to_kernel(half_done + j * PATCH, taps + j, TAPS);
-    UNROLLED (k, TAPS * TAPS)
+    EACH_INDEX (k, TAPS * TAPS)
         shared[THREAD * TAPS * TAPS + k] = taps[k];
     BARRIER();
-    UNROLLED (k, TAPS * TAPS) {
+    EACH_INDEX (k, TAPS * TAPS) {
         const uint32_t offset = (BLOCK_X * TAPS * TAPS + k) * CONV_THREADS + THREAD;
 
         if (offset < floats)
