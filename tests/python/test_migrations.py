@@ -76,7 +76,7 @@ class HostedRun(Case):
                 self.assertEqual(contents(out), before)
                 self.assertEqual([record["ticket"], record["phase"]], [raw["ticket"], Phase.TRAINING])
                 apart = json.loads(before.get(out / ".gradwire/joiners.json", "[{}]"))[0]
-                self.assertEqual(record["names"], raw["names"] if "format" in raw else apart)
+                self.assertEqual(record["names"], raw.get("names", apart))
                 if raw["identity"][0] == "finetune":
                     self.assertEqual(checked(record["settings"]).samples, raw["settings"]["samples"])
 
