@@ -439,6 +439,7 @@ gradwire_script_test(NAME e2e_permissions_during_a_long_run LABELS e2e long COMM
 
 gradwire_script_test(NAME e2e_guides LABELS e2e netns slow TIMEOUT 180
   COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/guides.py)
+gradwire_use_stand_in(e2e_guides ONLY)
 gradwire_script_test(NAME e2e_tutorial LABELS e2e netns slow long TIMEOUT 180
   COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/tutorial.py)
 

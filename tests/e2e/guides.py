@@ -93,6 +93,14 @@ def training():
         check(place.summary("runs/a")["outcome"] == "done", "the run did not finish")
 
 
+def gpu():
+    """The card is the stand-in driver's."""
+    with checkout() as place:
+        words = manual.command("gpu")
+        hashes = [re.search(r"weights_xxh3 \w+", run(place, line))[0] for line in (words, [*words[:-1], "cpu"])]
+        check(words[-2:] == ["--device", "gpu"] and hashes[0] == hashes[1], f"{words} gave {hashes}")
+
+
 def data():
     with checkout() as place:
         write_table(place.path / "penguins.csv", "mass,species", lambda i: f"{3 + i % 2 + i / 99:.2f},{'ab'[i % 2]}")
@@ -213,6 +221,6 @@ def isolate():
 
 if __name__ == "__main__":
     isolate()
-    e2e.main({case.__name__: case for case in (quickstart, readme_cluster, training, data, tables, images,
+    e2e.main({case.__name__: case for case in (quickstart, readme_cluster, training, gpu, data, tables, images,
                                                python, clusters_and_troubleshooting,
                                                dashboard_and_monitoring, inference, matmul, matrix_service)})

@@ -9,25 +9,6 @@ enum { SERIES_NS = 250 * NS_PER_MS, SERIES_PER_FIXED_COST = 3 /* the state has t
 static struct sim_card *selected;
 static uint64_t selected_ns;
 
-void card_init(struct sim_card *card, const struct plan_card *plan, const struct schedule *schedule)
-{
-    *card = (struct sim_card){.plan = plan, .schedule = schedule};
-    if (plan->step_ns > 0)
-        card->state = plan->opening_ns > 0 ? CARD_CLOSED : CARD_IN_USE;
-}
-
-void card_select(struct sim_card *card, uint64_t now_ns)
-{
-    selected = card;
-    selected_ns = now_ns;
-}
-
-void card_on_idle(struct sim_card *card, uint64_t steps)
-{
-    if (card->plan->lost_step > 0 && steps >= card->plan->lost_step)
-        card->state = CARD_NONE;
-}
-
 static struct device_costs costs_of(const struct plan_card *plan)
 {
     return (struct device_costs){.fixed_ns = plan->fixed_ns,
@@ -58,7 +39,8 @@ static double gradient_ns(const struct sim_card *card, const struct executor_job
     return (double)(subtrees * costs.fixed_ns + share.count * costs.leaf_ns);
 }
 
-bool card_begin_job(struct sim_card *card, const struct job *job, uint64_t now_ns, double *work_ns)
+static bool begin_job(struct sim_card *card, const struct job *job, uint64_t now_ns,
+                      double *work_ns)
 {
     const struct plan_card *plan = card->plan;
 
@@ -75,6 +57,25 @@ bool card_begin_job(struct sim_card *card, const struct job *job, uint64_t now_n
     else
         *work_ns = (double)plan->step_ns;
     return true;
+}
+
+void card_init(struct sim_card *card, const struct plan_card *plan, const struct schedule *schedule)
+{
+    *card = (struct sim_card){.plan = plan, .schedule = schedule, .begin_job = begin_job};
+    if (plan->step_ns > 0)
+        card->state = plan->opening_ns > 0 ? CARD_CLOSED : CARD_IN_USE;
+}
+
+void card_select(struct sim_card *card, uint64_t now_ns)
+{
+    selected = card;
+    selected_ns = now_ns;
+}
+
+void card_on_idle(struct sim_card *card, uint64_t steps)
+{
+    if (card->plan->lost_step > 0 && steps >= card->plan->lost_step)
+        card->state = CARD_NONE;
 }
 
 /* ---------- the replica ---------- */

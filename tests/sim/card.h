@@ -16,6 +16,11 @@ struct sim_card {
     const struct schedule *schedule;
     enum { CARD_NONE, CARD_CLOSED, CARD_OPENING, CARD_IN_USE } state;
     uint64_t open_ns; /* when its opening ends */
+
+    /* true: the card does this job, and `work_ns` is its time.  It is a pointer so that simulators
+     * without cards need not link card.c. */
+    bool (*begin_job)(struct sim_card *card, const struct job *job, uint64_t now_ns,
+                      double *work_ns);
 };
 
 /* The arguments are borrowed. */
@@ -27,8 +32,5 @@ void card_select(struct sim_card *card, uint64_t now_ns);
 
 /* The node has no job, and the run has so many steps. */
 void card_on_idle(struct sim_card *card, uint64_t steps);
-
-/* true: the card does this job, and `work_ns` is its time. */
-bool card_begin_job(struct sim_card *card, const struct job *job, uint64_t now_ns, double *work_ns);
 
 #endif

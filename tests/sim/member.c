@@ -41,7 +41,8 @@ static void begin_job(struct sim_member *member, void *job, uint64_t now_ns)
 {
     uint64_t begins = now_ns;
     double steady_ns = member->sample_ns > 0 ? work_ns(member, job) : 0;
-    const bool is_on_card = member->card && card_begin_job(member->card, job, now_ns, &steady_ns);
+    const bool is_on_card =
+        member->card && member->card->begin_job(member->card, job, now_ns, &steady_ns);
     const double noise = member->jitter * (double)(plan_random(&member->random) % 1000) / 1000;
     const double cost = steady_ns * (1 + noise) + (is_on_card ? 0 : noise * noise_ns);
 
