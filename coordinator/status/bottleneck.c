@@ -509,17 +509,20 @@ static void explain_imbalance(const struct status_model *model, const struct sta
     } else if (slowdown >= slow_node_factor) {
         text_format(blame(out, "slow_node", node), cap,
                     "%s computes %.1f times slower than the others and holds them up; look for "
-                    "other load there, give it more threads, or drain it.",
-                    node->name, slowdown);
+                    "other load there, %sor drain it.",
+                    node->name, slowdown, node->metrics.card[0] ? "" : "give it more threads, ");
     } else if (model->is_group) {
         text_format(blame(out, "compute", node), cap,
                     "%s takes longer than the others, which wait for it; look for other load "
                     "there, or %s.",
                     node->name, divide_finer(model));
     } else {
+        const char *speed_up =
+            node->metrics.card[0] ? "look for other load on its card" : "give it more threads";
+
         text_format(blame(out, "compute", node), cap,
                     "%s has more work than the others, which wait for it; %s.", node->name,
-                    has_peers(model) ? divide_finer(model) : "give it more threads");
+                    has_peers(model) ? divide_finer(model) : speed_up);
     }
 }
 
@@ -529,7 +532,12 @@ static void explain_load(const struct status_model *model, struct outlier busies
     const size_t cap = sizeof out->text;
     const double idle = 1 - busiest.cost - blocked_share(busiest.node);
 
-    if (idle < busiest.cost) {
+    if (idle < busiest.cost && busiest.node->metrics.card[0]) {
+        text_format(blame(out, "compute", NULL), cap,
+                    "Computing on a card takes %.0f %% of the time; more threads would not help, "
+                    "and more cards only with a large train.batch.",
+                    100 * busiest.cost);
+    } else if (idle < busiest.cost) {
         text_format(blame(out, "compute", NULL), cap,
                     "Computing takes %.0f %% of the time%s; %s to go faster.", 100 * busiest.cost,
                     isnan(busiest.typical) ? "" : " on the busiest node",

@@ -239,6 +239,15 @@ START_TEST(layout__is_listed_by_zone_and_host_unless_it_is_flat)
 }
 END_TEST
 
+START_TEST(advice__for_a_card_is_not_to_add_threads)
+{
+    make_cluster(1, 0.9, 0.1);
+    expect("compute", "", "add threads or nodes");
+    text_format(model->nodes[0].metrics.card, sizeof model->nodes[0].metrics.card, "gpu:0 (Model)");
+    expect("compute", "", "more threads would not help");
+}
+END_TEST
+
 START_TEST(advice__is_that_of_an_active_member)
 {
     static const char *const remedies[] = {[GROWTH_BATCH] = "small; raise batch",
@@ -341,6 +350,7 @@ int main(void)
     tcase_add_test(tcase, bottleneck__names_what_a_group_waits_for);
     tcase_add_loop_test(tcase, gradient_bits__are_shown_while_a_group_exchanges_gradients, 0, 2);
     tcase_add_loop_test(tcase, layout__is_listed_by_zone_and_host_unless_it_is_flat, 0, 4);
+    tcase_add_test(tcase, advice__for_a_card_is_not_to_add_threads);
     tcase_add_loop_test(tcase, advice__is_that_of_an_active_member, GROWTH_BATCH, GROWTH_LINK + 1);
     tcase_add_test(tcase, document__of_a_large_run_is_bounded_and_fits_a_terminal);
     tcase_add_test(tcase, document__text_keeps_only_printable_utf8);
