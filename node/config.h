@@ -26,6 +26,7 @@ struct node_config {
     struct offers *offers;     /* borrowed; NULL: the node has no private data */
 
     struct device_choice device_choice; /* for training */
+    const _Atomic bool *is_stopping;    /* as in struct replica_config */
 };
 
 /* The configuration that a job's `init` has received. */

@@ -266,6 +266,7 @@ static int configure_device(const struct node_args *args, struct node_config *no
         bad(why, "--device: ", error.text);
         return EXIT_BAD_USAGE;
     }
+    node->is_stopping = process_stop_flag();
     const bool multiplies = node->device_choice.kind == DEVICE_OPENCL;
     struct nn_error products_error;
 
@@ -273,8 +274,8 @@ static int configure_device(const struct node_args *args, struct node_config *no
         (multiplies && nn_device_open(&node->device, &products_error) == 0))
         return 0;
     if (device_choice_check(node->device_choice, &error) < 0) {
-        text_format(why, WHY_MAX, "--device %s: %s", device_choice_text(node->device_choice, name),
-                    error.text);
+        text_format(why, WHY_MAX, "--device %s: %s" DEVICE_REMEDY,
+                    device_choice_text(node->device_choice, name), error.text);
         return WORKER_NOT_STARTED;
     }
     if (multiplies)

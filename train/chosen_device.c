@@ -6,14 +6,20 @@
  * any card.  A claim is a read lock on one byte of the kernel's handle of the IPC namespace, as in
  * cpu_group.c: all users can open that, no process can block another, and a lock ends with its
  * process.  Without locks, every process takes the first card.
+ *
+ * Nodes that one parent has started, and that are no more than the cards, also claim a byte that
+ * stands for the card and that parent.  So they never share a card, where they would wait for each
+ * other.
  */
 #include <train/device_choice.h>
 
+#include <cluster/util/machine.h>
 #include <cluster/util/numbers.h>
 #include <cluster/util/text.h>
 #include <nn/internal/device.h>
 
 #include <fcntl.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 enum { PLACES_MAX = 64, CLAIM_TRIES_MAX = 8 };
@@ -69,7 +75,7 @@ static struct flock place_lock(short type, uint32_t card, uint32_t place)
 {
     return (struct flock){.l_type = type,
                           .l_whence = SEEK_SET,
-                          .l_start = (off_t)card * PLACES_MAX + place,
+                          .l_start = (off_t)place * DEVICE_CARDS_MAX + card,
                           .l_len = 1};
 }
 
@@ -111,51 +117,91 @@ static int open_card(struct chosen_device *out, struct device_choice choice, uin
     return err < 0 ? fail(exact, err, error) : 0;
 }
 
+static bool has_card_for_each_node(struct cards cards)
+{
+    const char *text = getenv(MACHINE_LOCAL_NODES);
+    const unsigned long nodes = text ? strtoul(text, NULL, 10) : 1;
+
+    return nodes > 1 && nodes <= cards.end - cards.first;
+}
+
 /* Any number of processes share the last place.  Of several failures it reports one of a card that
  * could have served. */
-static int open_least_used(struct chosen_device *out, struct device_choice choice,
-                           struct cards cards, struct nn_error *error)
+static int open_least_used(struct chosen_device *out, struct cards cards, struct nn_error *error)
 {
-    bool has_failed[DEVICE_CARDS_MAX] = {false};
+    const uint32_t parent_place = PLACES_MAX + (uint32_t)getppid();
+    const bool is_exclusive = has_card_for_each_node(cards);
+    bool is_surplus = false;
     int err = NN_EMISSING;
 
+    *error = (struct nn_error){.text = "gpu: other nodes have all cards"};
     for (uint32_t place = 0; place < PLACES_MAX; place++) {
+        is_surplus = false;
         for (uint32_t card = cards.first; card < cards.end; card++) {
-            if (has_failed[card] || (!claim(out->claim_fd, card, place) && place + 1 < PLACES_MAX))
+            if (out->has_failed[card] ||
+                (!claim(out->claim_fd, card, place) && place + 1 < PLACES_MAX))
                 continue;
+            if (is_exclusive && !claim(out->claim_fd, card, parent_place)) {
+                set_lock(out->claim_fd, F_UNLCK, card, place);
+                is_surplus = true;
+                continue;
+            }
             struct nn_error why;
-            const int status = open_card(out, choice, card, &why);
+            const int status = open_card(out, out->choice, card, &why);
 
+            out->card = card;
             if (status == 0)
                 return 0;
             set_lock(out->claim_fd, F_UNLCK, card, place);
-            has_failed[card] = true;
+            set_lock(out->claim_fd, F_UNLCK, card, parent_place);
+            out->has_failed[card] = true;
             if (err == NN_EMISSING) {
                 err = status;
                 *error = why;
             }
         }
     }
+    return is_surplus ? NN_EINVAL : err;
+}
+
+/* Leaves out the cards that have failed. */
+static int open_choice(struct chosen_device *chosen, struct nn_error *error)
+{
+    struct cards cards;
+    int err = find_cards(&cards, chosen->choice, error);
+
+    if (err < 0)
+        return fail(chosen->choice, err, error);
+    chosen->claim_fd =
+        chosen->choice.kind == DEVICE_OPENCL ? -1 : open("/proc/self/ns/ipc", O_RDONLY | O_CLOEXEC);
+    err = open_least_used(chosen, cards, error);
+    if (err < 0 && chosen->claim_fd >= 0)
+        close(chosen->claim_fd);
     return err;
 }
 
 int chosen_device_open(struct chosen_device *out, struct device_choice choice,
                        struct nn_error *error)
 {
-    struct chosen_device chosen = {.claim_fd = -1};
-    struct cards cards;
-    int err = find_cards(&cards, choice, error);
+    struct chosen_device chosen = {.choice = choice};
+    const int err = open_choice(&chosen, error);
 
-    if (err < 0)
-        return fail(choice, err, error);
-    if (choice.kind != DEVICE_OPENCL)
-        chosen.claim_fd = open("/proc/self/ns/ipc", O_RDONLY | O_CLOEXEC);
-    err = open_least_used(&chosen, choice, cards, error);
     if (err == 0)
         *out = chosen;
-    else if (chosen.claim_fd >= 0)
-        close(chosen.claim_fd);
     return err;
+}
+
+int chosen_device_replace(struct chosen_device *chosen, int err)
+{
+    struct nn_error ignored;
+
+    chosen_device_close(chosen);
+    if (err == NN_EINVAL) /* the model needs the CPU */
+        return err;
+    chosen->has_failed[chosen->card] = true;
+    const int status = open_choice(chosen, &ignored);
+
+    return status == 0 || status == NN_EINVAL ? status : err;
 }
 
 void chosen_device_close(struct chosen_device *chosen)

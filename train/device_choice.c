@@ -56,6 +56,17 @@ const char *device_choice_text(struct device_choice choice, char out[DEVICE_CHOI
     return out;
 }
 
+const char *device_choice_opening_text(struct device_choice choice,
+                                       char out[DEVICE_OPENING_TEXT_MAX])
+{
+    char name[DEVICE_CHOICE_TEXT_MAX];
+
+    text_format(out, DEVICE_OPENING_TEXT_MAX,
+                "opening %s; the first time, compiling its kernels can take many seconds",
+                device_choice_text(choice, name));
+    return out;
+}
+
 bool device_choice_is_named(struct device_choice choice)
 {
     return choice.kind == DEVICE_GPU || choice.kind == DEVICE_OPENCL;

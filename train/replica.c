@@ -126,7 +126,8 @@ struct replica_pace replica_pace(const struct replica *replica)
 int replica_open_device(struct replica *replica, struct nn_error *error)
 {
     nn_thread_init();
-    return device_use_open(&replica->backends.use, replica->config.was_device_proved, error);
+    return device_use_open(&replica->backends.use, replica->config.was_device_proved,
+                           replica->config.is_stopping, error);
 }
 
 void replica_consider_device(struct replica *replica)

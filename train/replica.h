@@ -34,6 +34,7 @@ struct replica_config {
     bool keeps_best;        /* the state has a vector for the best weights */
     bool is_proximal;       /* its rounds have a proximal term */
     struct device_choice device;
+    const _Atomic bool *is_stopping; /* once set, a named device stops opening; may be NULL */
     bool
         was_device_proved; /* earlier in this run, so failing to open it is a loss, not a refusal */
 };

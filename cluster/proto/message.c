@@ -37,6 +37,7 @@ ASSERT_FIELDS(refuse, unused_24, unused_32, unused_36, reason, unused_48, unused
 ASSERT_FIELDS(leave, unused_24, unused_32, unused_36, reason, unused_48, unused_56);
 ASSERT_FIELDS(bye, unused_24, unused_32, unused_36, exit_code, unused_48, unused_56);
 ASSERT_FIELDS(timeout, unused_24, keepalive_factor, silence_ms, unused_40, unused_48, unused_56);
+ASSERT_FIELDS(notice, unused_24, is_warning, unused_36, unused_40, unused_48, unused_56);
 ASSERT_FIELDS(inspect, unused_24, protocol, unused_36, unused_40, unused_48, unused_56);
 ASSERT_FIELDS(inspected, unused_24, protocol, allowed_probes, is_full, unused_48, unused_56);
 ASSERT_FIELDS(probe, unused_24, unused_32, answer_bytes, is_last, unused_48, unused_56);
@@ -158,6 +159,7 @@ static const struct {
     [MSG_METRICS] = {"METRICS", CHANNEL_CONTROL},
     [MSG_DRAIN] = {"DRAIN", CHANNEL_CONTROL},
     [MSG_TIMEOUT] = {"TIMEOUT", CHANNEL_CONTROL},
+    [MSG_NOTICE] = {"NOTICE", CHANNEL_STREAM},
     [MSG_CHUNK] = {"CHUNK", CHANNEL_BULK},
     [MSG_OPERAND] = {"OPERAND", CHANNEL_STREAM},
     [MSG_BLOCK] = {"BLOCK", CHANNEL_STREAM},

@@ -98,6 +98,7 @@ enum message_kind {
     MSG_METRICS = 120,     /* node: what it has measured, about once a second */
     MSG_DRAIN = 121,       /* coordinator: leave as after a signal */
     MSG_TIMEOUT = 122,     /* coordinator: the limit of silence, and the rate of keepalives */
+    MSG_NOTICE = 123,      /* node: a line about its device (body: text) */
 
     MSG_INSPECT = 130,   /* --doctor: asks for the job's description without joining */
     MSG_INSPECTED = 131, /* coordinator: its version, and how much may be probed */
@@ -173,6 +174,7 @@ struct message {
         struct message_leave leave;
         struct message_bye bye;
         struct message_timeout timeout;
+        struct message_notice notice;
         struct message_inspect inspect;
         struct message_inspected inspected;
         struct message_probe probe;

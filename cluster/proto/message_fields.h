@@ -63,6 +63,13 @@ struct message_timeout {
     uint64_t unused_40, unused_48, unused_56;
 };
 
+struct message_notice {
+    uint64_t unused_24;
+    uint32_t is_warning;
+    uint32_t unused_36;
+    uint64_t unused_40, unused_48, unused_56;
+};
+
 /* Inspection and measurement of links */
 
 struct message_inspect {

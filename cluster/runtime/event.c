@@ -7,7 +7,7 @@
 #include <string.h>
 
 const struct event_type event_types[EVENT_KINDS] = {
-    [EVENT_NOTE] = {.name = ""},
+    [EVENT_NOTE] = {.name = "", .printed = PRINTED_ALWAYS},
     [EVENT_WARNING] = {.name = "warning", .printed = PRINTED_ALWAYS},
     [EVENT_WARNING_TEXT] = {.name = "warning:", .printed = PRINTED_ALWAYS},
     [EVENT_RUN] = {.name = "run", .printed = PRINTED_NEVER},

@@ -91,6 +91,11 @@ bool process_stop_requested(void)
     return atomic_load(&requested);
 }
 
+const _Atomic bool *process_stop_flag(void)
+{
+    return &requested;
+}
+
 void process_watch_stop(void (*wake)(void *arg), void *arg)
 {
     atomic_store(&wake_loop, wake);

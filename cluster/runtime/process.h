@@ -50,6 +50,9 @@ void process_choose_name(char out[BODY_NAME_MAX], const char *given);
 
 bool process_stop_requested(void);
 
+/* The same, for code that knows nothing of the process. */
+const _Atomic bool *process_stop_flag(void);
+
 /* The signal handler calls wake(arg) on a stop request.  One event loop may watch at a time. */
 void process_watch_stop(void (*wake)(void *arg), void *arg);
 

@@ -260,6 +260,7 @@ static int open_replica(struct replica **out, const struct args *args, const str
 
     if (config.leaves.threads == 0 || replica_open(out, &config, &error) < 0)
         return EXIT_OTHER;
+    args_note_opening(args);
     if (replica_open_device(*out, &error) == 0)
         return 0;
     text_format(why, SETUP_WHY_MAX, "%s", error.text);

@@ -165,6 +165,7 @@ static int predict_with(const struct args *args, const struct setup *setup, cons
     struct prediction_device device;
     char warning[PREDICTION_WARNING_MAX];
 
+    args_note_opening(args);
     prediction_device_init(&device, args->device, setup->model, weights);
     int code = prediction_device_require(&device, error);
 

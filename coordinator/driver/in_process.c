@@ -2,6 +2,7 @@
 #include <coordinator/driver/in_process.h>
 
 #include <cluster/member/sampler.h>
+#include <cluster/member/uplink.h>
 #include <cluster/runtime/process.h>
 #include <cluster/util/clock.h>
 #include <cluster/util/text.h>
@@ -32,6 +33,7 @@ struct loop {
     struct side coordinator, node;
     struct in_process_waker *wake; /* NULL: there is a node */
     bool has_named_device;
+    bool has_seen_stop;
     int code; /* negative while it runs */
     char text[ACTION_TEXT_MAX];
 };
@@ -47,7 +49,8 @@ static void deliver(struct side *from, const struct action *send)
     struct input input = {
         .kind = IN_MESSAGE, .head = send->head, .body = send->body, .body_len = send->body_len};
 
-    step(from->other, input);
+    if (send->head.kind != MSG_NOTICE) /* the user gets the node's own event instead */
+        step(from->other, input);
     free(send->owned);
     if (send->user)
         step(from, (struct input){.kind = IN_RELEASED, .head = send->head, .user = send->user});
@@ -129,7 +132,17 @@ static bool perform_all(struct loop *loop, struct side *side)
     return any;
 }
 
-static void run_job(struct side *side)
+/* false: there is no new request. */
+static bool pass_on_stop(struct loop *loop)
+{
+    if (!process_stop_requested() || loop->has_seen_stop)
+        return false;
+    loop->has_seen_stop = true;
+    step(&loop->coordinator, (struct input){.kind = IN_STOP});
+    return true;
+}
+
+static void run_job(struct loop *loop, struct side *side)
 {
     const uint64_t started_ns = clock_now_ns();
     void *job;
@@ -137,6 +150,9 @@ static void run_job(struct side *side)
     assert(side->jobs.count == 1);
     job = side->jobs.items[--side->jobs.count].job;
     side->client.run(side->client.state, job);
+    /* A stop while the device opens must come before READY, which would start the steps. */
+    if (loop->has_named_device && side == &loop->node && ((struct job *)job)->kind == JOB_PREPARE)
+        pass_on_stop(loop);
     step(side,
          (struct input){.kind = IN_COMPUTED, .job = job, .busy_ns = clock_now_ns() - started_ns});
 }
@@ -173,17 +189,15 @@ static void run_loop(struct loop *loop)
 {
     const struct host_client *client = &loop->coordinator.client;
     uint64_t next_turn_ns = 0;
-    bool stop_seen = false;
 
     step(loop->wake ? &loop->coordinator : &loop->node, (struct input){.kind = IN_TIME});
     while (loop->code < 0) {
         if (perform_all(loop, &loop->coordinator) || perform_all(loop, &loop->node))
             continue;
         const uint64_t now = clock_now_ns(), deadline_ns = client->deadline(client->state);
-        if (process_stop_requested() && !stop_seen) {
-            stop_seen = true;
-            step(&loop->coordinator, (struct input){.kind = IN_STOP});
-        } else if (now >= next_turn_ns) {
+        if (pass_on_stop(loop))
+            continue;
+        if (now >= next_turn_ns) {
             if (!loop->wake)
                 sampler_on_turn(loop->node.client.state, now);
             client->on_turn(client->state, now);
@@ -193,7 +207,7 @@ static void run_loop(struct loop *loop)
         } else if (loop->wake || loop->coordinator.jobs.count + loop->node.jobs.count == 0) {
             sleep_until(loop->wake, deadline_ns < next_turn_ns ? deadline_ns : next_turn_ns);
         } else {
-            run_job(loop->coordinator.jobs.count > 0 ? &loop->coordinator : &loop->node);
+            run_job(loop, loop->coordinator.jobs.count > 0 ? &loop->coordinator : &loop->node);
         }
     }
 }
@@ -214,6 +228,7 @@ int in_process_run(const struct in_process_config *config, const struct host_cli
                                                 .wait_ns = UINT64_MAX},
                                      .tunes_threads = config->tunes_threads,
                                      .device_choice = config->device,
+                                     .is_stopping = process_stop_flag(),
                                      .loan = {config->model, config->train, config->test}};
     struct loop loop = {
         .coordinator = {.client = *coordinator, .other = &loop.node},

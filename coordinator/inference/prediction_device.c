@@ -68,14 +68,16 @@ static int open_device(struct prediction_device *device, struct nn_error *error)
 
     if (err != NN_EMISSING)
         *starter_of(device->choice) = getpid();
-    if (err < 0)
-        return err;
-    text_format(device->name, sizeof device->name, "%s (%s)", device->chosen.label,
-                nn_device_report(device->chosen.device).name);
-    err = load_model(device, &cause);
-    if (err < 0) {
+    while (err == 0) {
+        text_format(device->name, sizeof device->name, "%s (%s)", device->chosen.label,
+                    nn_device_report(device->chosen.device).name);
+        err = load_model(device, &cause);
+        if (err == 0)
+            break;
         text_format(error->text, sizeof error->text, "%s: %s", device->name, cause.text);
-        close_device(device);
+        nn_executor_free(device->executor);
+        device->executor = NULL;
+        err = chosen_device_replace(&device->chosen, err);
     }
     return err;
 }
@@ -110,7 +112,7 @@ int prediction_device_require(struct prediction_device *device, struct nn_error 
     pthread_mutex_unlock(&device->lock);
     if (err == 0)
         return EXIT_DONE;
-    text_format(error->text, sizeof error->text, "cannot use %s", why.text);
+    text_format(error->text, sizeof error->text, "cannot use %s" DEVICE_REMEDY, why.text);
     return EXIT_NOT_STARTED;
 }
 

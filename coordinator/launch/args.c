@@ -5,6 +5,9 @@
 #include <cluster/util/text.h>
 #include <coordinator/job/lifecycle.h>
 
+#include <stdio.h>
+#include <unistd.h>
+
 uint32_t args_nodes(const struct args *args)
 {
     if (args->where == WHERE_STANDALONE)
@@ -54,6 +57,14 @@ int args_check_device(const struct args *args, char *why, size_t cap)
     if (!device_choice_is_named(args->device) || args_have_hosts(args) ||
         device_choice_check(args->device, &error) == 0)
         return 0;
-    text_format(why, cap, "--device %s: %s", args->device_text, error.text);
+    text_format(why, cap, "--device %s: %s" DEVICE_REMEDY, args->device_text, error.text);
     return EXIT_NOT_STARTED;
+}
+
+void args_note_opening(const struct args *args)
+{
+    char text[DEVICE_OPENING_TEXT_MAX];
+
+    if (device_choice_is_named(args->device) && isatty(STDERR_FILENO))
+        fprintf(stderr, "%s\n", device_choice_opening_text(args->device, text));
 }

@@ -3,6 +3,7 @@
 
 #include <cluster/access/ticket.h>
 #include <cluster/group/zones.h>
+#include <cluster/runtime/process.h>
 #include <cluster/util/text.h>
 #include <cluster/util/usage.h>
 #include <coordinator/job/lifecycle.h>
@@ -217,6 +218,9 @@ void standalone_end(struct standalone *nodes)
         for (uint32_t i = 0; waited == END_ASK_MS && i < nodes->count; i++)
             if (nodes->pids[i] > 0)
                 kill(nodes->pids[i], SIGTERM);
+        /* A further Ctrl-C does not wait for a node that compiles its kernels. */
+        if (waited > END_ASK_MS && process_stop_requested())
+            break;
     }
     for (uint32_t i = 0; i < nodes->count; i++) {
         if (nodes->pids[i] <= 0)

@@ -325,6 +325,22 @@ static void heard_leave(struct members *members, struct member *member, const st
     member_drop(members, member, lacks_memory ? MEMBER_NO_MEMORY : MEMBER_LEFT);
 }
 
+/* The text is untrusted, so it is printable, follows the node's name, and cannot fill the log. */
+static enum member_news heard_notice(struct members *members, struct member *member,
+                                     const struct input *input)
+{
+    enum { NOTICES_MAX = 16 };
+    char text[BODY_TEXT_MAX];
+
+    member->payload += input->body_len; /* it is no progress */
+    if (member->notices < NOTICES_MAX && body_refuse_decode(text, input->body, input->body_len)) {
+        member->notices++;
+        actions_event(members->out, input->head.notice.is_warning ? EVENT_WARNING_TEXT : EVENT_NOTE,
+                      "node %s: %s", member->name, text);
+    }
+    return MEMBER_NEWS_NONE;
+}
+
 static enum member_news heard_metrics(struct members *members, struct member *member,
                                       const struct input *input)
 {
@@ -380,6 +396,8 @@ enum member_news member_heard(struct members *members, struct member *member,
         return heard_ready(members, member, input, ready);
     if (kind == MSG_ADDRESSES)
         return heard_addresses(members, member, input);
+    if (kind == MSG_NOTICE && (member->state == MEMBER_JOINING || member->state == MEMBER_READY))
+        return heard_notice(members, member, input);
     if (kind == MSG_METRICS && member->state == MEMBER_READY)
         return heard_metrics(members, member, input);
     if (kind == MSG_RECEIPT && member->state == MEMBER_READY)

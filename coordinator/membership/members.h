@@ -95,6 +95,7 @@ struct member {
     bool has_peers;           /* it has sent ADDRESSES */
     struct addresses local;   /* from there */
     struct zone_name zone;    /* likewise */
+    uint32_t notices;         /* that have been logged */
     struct contact announced; /* as the other members know it */
     uint64_t instance;
     uint32_t threads;

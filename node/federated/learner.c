@@ -279,7 +279,8 @@ static struct replica_config replica_config_of(const struct learner *learner)
     struct replica_config config = {.purpose = REPLICA_ONLY_TRAINS_ROUNDS,
                                     .leaves = engine_leaves_config(engine),
                                     .is_proximal = learner->settings.proximal > 0,
-                                    .device = engine->config->device_choice};
+                                    .device = engine->config->device_choice,
+                                    .is_stopping = engine->config->is_stopping};
 
     config.leaves.normalize.scale =
         loading_scale(engine->welcome.scale, nn_dataset_element(engine->train));

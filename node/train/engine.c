@@ -61,6 +61,7 @@ static int open_replica(struct engine *engine, struct nn_error *error)
                       : leaves.optim,
         .keeps_best = welcome->keeps_best,
         .device = engine->config->device_choice,
+        .is_stopping = engine->config->is_stopping,
     };
     const int err = replica_open(&engine->replica, &config, error);
 
@@ -398,6 +399,23 @@ void engine_keep_best(const struct engine *engine)
         replica_keep_best(engine->replica);
 }
 
+static void tell(struct uplink *uplink, bool is_warning, const char *text)
+{
+    uint8_t body[BODY_REFUSE_MAX];
+
+    actions_event(uplink->out, is_warning ? EVENT_WARNING_TEXT : EVENT_NOTE, "%s", text);
+    uplink_send_copy(uplink, (struct message){.kind = MSG_NOTICE, .notice.is_warning = is_warning},
+                     body, body_refuse_encode(text, body));
+}
+
+void engine_note_opening(const struct engine *engine, struct uplink *uplink)
+{
+    char text[DEVICE_OPENING_TEXT_MAX];
+
+    if (!engine->replica && device_choice_is_named(engine->config->device_choice))
+        tell(uplink, false, device_choice_opening_text(engine->config->device_choice, text));
+}
+
 void engine_note_device(const struct engine *engine, struct uplink *uplink)
 {
     const struct device_report report =
@@ -405,9 +423,9 @@ void engine_note_device(const struct engine *engine, struct uplink *uplink)
     struct card_usage *card = &uplink->meter.card;
     const struct device_notice *notice;
 
-    while (engine->replica && (notice = replica_next_notice(engine->replica)))
-        actions_event(uplink->out, notice->is_warning ? EVENT_WARNING_TEXT : EVENT_NOTE, "%s",
-                      notice->text);
+    /* Between two connections the notices wait, so that the coordinator gets each. */
+    while (engine->replica && uplink->id != 0 && (notice = replica_next_notice(engine->replica)))
+        tell(uplink, notice->is_warning, notice->text);
     *card = (struct card_usage){
         .used_len = report.used_len, .memory_len = report.memory_len, .busy_ns = report.busy_ns};
     text_format(card->name, sizeof card->name, "%s", report.name);

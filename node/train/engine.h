@@ -68,8 +68,11 @@ bool engine_holds(const struct engine *engine, uint64_t step);
 /* Call before the weights change: keeps them if they are the best so far. */
 void engine_keep_best(const struct engine *engine);
 
-/* Logs that a device has been taken into use or given up, and passes its use to the meter.  Call it
- * after every job. */
+/* Tells the node's log and the coordinator that a named device is about to be opened. */
+void engine_note_opening(const struct engine *engine, struct uplink *uplink);
+
+/* Tells both that a device has been taken into use or given up, and passes its use to the meter.
+ * Call it after every job. */
 void engine_note_device(const struct engine *engine, struct uplink *uplink);
 
 /* Those of the device in use, for the planner. */

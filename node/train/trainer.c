@@ -89,7 +89,12 @@ static enum pieces_status on_setup(void *state, const struct input *input)
     /* A device may be opening in the background, with the model of the run before. */
     if (trainer->engine.replica && constants_are_replaced_by(&trainer->constants, input))
         replica_close_device(trainer->engine.replica);
-    return constants_on_message(&trainer->constants, trainer->uplink, input);
+    const enum pieces_status status =
+        constants_on_message(&trainer->constants, trainer->uplink, input);
+
+    if (status == PIECES_COMPLETE)
+        engine_note_opening(&trainer->engine, trainer->uplink);
+    return status;
 }
 
 static struct node_job_error prepare(void *state, const struct message *welcome,

@@ -13,6 +13,7 @@ from .errors import InputError
 
 _Report = ctypes.c_char * (16 << 10)  # COMPUTE_REPORT_MAX
 _DEVICE_FILES = Path("/dev")
+_REMEDY = '; to go on without it, choose the device "cpu" or "auto"'  # DEVICE_REMEDY
 
 
 def text_of(device: object) -> str:
@@ -47,10 +48,10 @@ def find(choice: str) -> tuple[list[str], str]:
     return ([f"gpu:{index}" for index in range(count.value)] if choice in ("gpu", "auto") else [choice]), ""
 
 
-def require(choice: str) -> list[str]:
+def require(choice: str, remedy: str = "") -> list[str]:
     devices, reason = find(choice)
     if not devices:
-        raise InputError(f"--device {choice}: {reason}")
+        raise InputError(f"--device {choice}: {reason}{remedy}")
     return devices
 
 
@@ -71,4 +72,4 @@ def for_nodes(device: str | None) -> list[str]:
     choice = parse(device)
     if choice == "auto":
         return [f"gpu:{index}" for index in range(_count_device_files())]
-    return [] if choice == "cpu" else require(choice)
+    return [] if choice == "cpu" else require(choice, _REMEDY)

@@ -21,6 +21,7 @@ from .errors import InputError
 
 Progress = Callable[[Json], object]
 _STOPPED = 4
+_FALLBACK = "computing on the CPU instead of "  # The coordinator has passed this warning on as an event.
 
 
 @dataclass(frozen=True)
@@ -131,7 +132,7 @@ class Run:
         for number in range(1, (self._nodes.count or self._summary.get("nodes", 0)) + 1):
             with contextlib.suppress(FileNotFoundError):
                 lines += (self._directory / f"n{number}.log").read_text(errors="replace").splitlines()
-        return lines
+        return [line for line in lines if _FALLBACK not in line]
 
     def done(self) -> bool:
         return self._coordinator.exit_code() is not None

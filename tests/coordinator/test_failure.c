@@ -256,6 +256,24 @@ START_TEST(failure__the_straggler_timeout_allows_for_the_slowest_recent_steps)
 }
 END_TEST
 
+START_TEST(notice__is_printable_named_and_limited)
+{
+    const struct message head = {.kind = MSG_NOTICE, .notice.is_warning = 1};
+    const uint8_t escape[] = {2, 0, 0x1b, 'c'}, plain[] = {2, 0, 'o', 'k'}, late[] = {1, 0, 'z'};
+
+    open_running(1);
+    hear(0, head, escape, sizeof escape);
+    ck_assert(!said("node n0: "));
+    for (int i = 0; i < 16; i++) {
+        hear(0, head, plain, sizeof plain);
+        ck_assert(said("warning: node n0: ok"));
+    }
+    hear(0, head, late, sizeof late);
+    ck_assert(!said("node n0: z"));
+    close_bench();
+}
+END_TEST
+
 START_TEST(failure__a_slow_node_that_delivers_is_kept)
 {
     open_running(1);
@@ -377,6 +395,7 @@ int main(void)
     tcase_add_test(tcase, failure__a_slow_node_that_delivers_is_kept);
     tcase_add_loop_test(tcase, failure__bytes_on_their_way_are_a_sign_of_life, 0, 2);
     tcase_add_test(tcase, failure__a_coordinator_that_slept_blames_nobody);
+    tcase_add_test(tcase, notice__is_printable_named_and_limited);
     tcase_add_test(tcase, patience__follows_what_was_measured);
     tcase_add_test(tcase, failure__a_lost_link_halts_the_group_once);
     tcase_add_test(tcase, journal__unreported_steps_come_from_a_node_that_is_ahead);

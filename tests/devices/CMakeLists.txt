@@ -22,10 +22,10 @@ gradwire_use_stand_in(test_device_replica)
 gradwire_use_stand_in(test_device_faults test_device_faults_all test_device_auto ONLY)
 
 foreach(case sync strategies replays federation federated_regression benchmark evaluation divergence
-             stop_and_resume status cluster lost_card refusals opencl)
+             stop_and_resume status cluster lost_card full_card refusals opencl)
   gradwire_script_test(NAME e2e_device_${case} TIMEOUT 180 LABELS e2e
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/runs.py ${case})
-  if(case MATCHES "lost_card|refusals")
+  if(case MATCHES "lost_card|full_card|refusals")
     gradwire_use_stand_in(e2e_device_${case} ONLY)
   elseif(NOT case STREQUAL "opencl")
     gradwire_use_stand_in(e2e_device_${case})

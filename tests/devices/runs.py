@@ -204,6 +204,31 @@ def lost_card() -> None:
         for cpu_nodes in (0, 1):
             log = on_device(place, f"lost-{cpu_nodes}", cpu_nodes, lost_after_launches=LAUNCHES_BEFORE_LOSS)
             check(log.count(FALLBACK) == 1, log)
+            events = place.events(f"lost-{cpu_nodes}")
+            check(len(re.findall(r"warning: node \S+: computing on the CPU instead of gpu:0", events)) == 1, events)
+        for nodes, who in ((0, ""), (1, "node n1: ")):
+            out, faults = f"own-{nodes}", card(lost_after_launches=LAUNCHES_BEFORE_LOSS)
+            run = place.coordinator("train", "run.json", "--out", out, "--standalone", nodes, *GPU, env=faults)
+            for text in (finish(run)[1], place.events(out)):
+                for notice in ("opening gpu; ", "computing on gpu:0 (", "computing on the CPU instead of gpu:0"):
+                    check(text.count(notice) == text.count(who + notice) == 1, text)
+
+
+def full_card() -> None:
+    """The model does not fit on one of two cards."""
+    with small() as place:
+        on_cpu(place)
+        for nodes, full in ((0, 0), ("auto", 0), ("auto", 1)):
+            out, faults = f"run-{nodes}-{full}", card(cards=2, faulty_card=full, taken_mib=4090)
+            run = place.coordinator("train", "run.json", "--out", out, "--standalone", nodes, *GPU, env=faults)
+            log = finish(run)[1]
+            check(IN_USE.findall(log) == [f"gpu:{1 - full}"], log)
+            check(log.count(f"instead of gpu:{full} (") == (nodes == "auto"), log)
+            check_whole(place, out, "cpu")
+        finish(place.coordinator("eval", "cpu", *GPU, env=card(cards=2, faulty_card=0, taken_mib=4090)))
+        words = ("train", "run.json", "--out", "none", "--standalone", "auto", *GPU)
+        error = finish(place.coordinator(*words, env=card(cards=2, taken_mib=4090)), 3)[1]
+        one_line(error, "cannot use gpu:", '"cpu" or "auto"')
 
 
 def refusals() -> None:
@@ -293,6 +318,7 @@ if __name__ == "__main__":
         divergence,
         stop_and_resume,
         lost_card,
+        full_card,
         refusals,
         status,
         cluster,

@@ -125,6 +125,24 @@ START_TEST(named__a_card_that_has_passed_earlier_in_the_run_is_not_refused)
 }
 END_TEST
 
+START_TEST(named__a_stop_ends_the_opening_without_a_refusal)
+{
+    static const atomic_bool is_stopping = true;
+    struct problem *problem = course_problem(0);
+    struct replica_config config = course_config(problem, "gpu");
+    struct nn_error error;
+
+    config.is_stopping = &is_stopping;
+    struct replica *replica = course_open(&config);
+
+    ck_assert_int_eq(replica_open_device(replica, &error), 0);
+    ck_assert_str_eq(replica_report(replica).name, "");
+    ck_assert_ptr_null(replica_next_notice(replica));
+    replica_free(replica);
+    problem_close(problem);
+}
+END_TEST
+
 /* Moves the fault through the whole course.  Returns how often it came after the opening. */
 static uint32_t sweep(const char *setting, uint32_t stride, uint32_t workers)
 {
@@ -180,6 +198,7 @@ int main(int argc, char **argv)
                                   choice__takes_the_working_card_with_the_fewest_users,
                                   named__a_card_that_cannot_serve_is_refused_with_the_cause,
                                   named__a_card_that_has_passed_earlier_in_the_run_is_not_refused,
+                                  named__a_stop_ends_the_opening_without_a_refusal,
                                   named__a_card_that_is_lost_in_steps_changes_no_result,
                                   named__a_card_that_is_lost_in_rounds_changes_no_result,
                                   named__a_card_that_fills_up_is_refused_or_changes_no_result};

@@ -141,7 +141,8 @@ class SameResults(Case):
 
 class Faults(Case):
     def test_a_missing_device_is_refused_before_any_work(self):
-        missing = "gradwire-coordinator: --device gpu:1: this machine has 1 card, numbered from 0\n"
+        missing = "gradwire-coordinator: --device gpu:1: this machine has 1 card, numbered from 0"
+        missing += '; to go on without it, choose the device "cpu" or "auto"\n'
         for words in (
             ("train", "absent.json", "--standalone", 0, "--out", "run"),
             ("train", "run.json", "--standalone", 2, "--out", "run"),
@@ -178,12 +179,23 @@ class Faults(Case):
         content, printed = self.predicted(*GPU, **card(lost_after_launches=LAUNCHES_OF_OPENING))
         self.assertEqual((content, printed.count(FALLBACK)), (self.predicted("--device", "cpu")[0], 1), printed)
 
+    def test_a_prediction_goes_on_to_a_card_with_memory(self):
+        on_card = self.predicted(*GPU, **card(cards=2, faulty_card=0, taken_mib=4090))
+        self.assertEqual(on_card, self.predicted("--device", "cpu"))
+
+    def test_python_warns_once_of_a_node_on_the_cpu(self):
+        for nodes in (0, 1):
+            lost = mock.patch.dict(os.environ, card(lost_after_launches=45))
+            with lost, warnings.catch_warnings(record=True, action="always") as seen:
+                new_model().fit(X, Y, epochs=60, device="gpu", nodes=nodes)
+            self.assertEqual(sum("on the CPU instead of gpu:0" in str(warning.message) for warning in seen), 1)
+
     def test_python_refuses_a_device(self):
         model = gradwire.Model.load(self.home / "cpu")
         for call in (lambda device: model.predict(X, device=device), lambda device: model.fit(X, Y, device=device)):
             self.assertRaisesRegex(gradwire.InputError, "^device: expected auto, .* got tpu", call, "tpu")
             self.assertRaisesRegex(gradwire.InputError, "^device is 0; expected a string", call, 0)
-            self.assertRaisesRegex(gradwire.PeerError, "gpu:1.*this machine has 1 card", call, "gpu:1")
+            self.assertRaisesRegex(gradwire.PeerError, 'gpu:1.*has 1 card.*"cpu" or "auto"', call, "gpu:1")
             with mock.patch.dict(os.environ, card(wrong_bits=1)):
                 self.assertRaisesRegex(gradwire.PeerError, WRONG_BITS, call, "gpu")
 
@@ -247,7 +259,7 @@ class Nodes(Case):
         ranks = self.launch(2, *GPU, **card(cards=2))
         for rank in ranks:
             rank.expect(0)
-        self.assertEqual(cards_in("".join(rank.log() for rank in ranks)), ["gpu:0", "gpu:1"])
+        self.assertEqual(cards_in((self.home / "run/events.log").read_text()), ["gpu:0", "gpu:1"])
         self.check_run("run")
 
     def test_a_launcher_does_not_wait_for_a_refused_node(self):
@@ -274,7 +286,7 @@ class Nodes(Case):
         joiner = self.start("a", "join", "--stay", *GPU, host.ticket(), environment=card(cards=2))
         host.expect(0, "4/4 nodes joined")
         self.assertIn("starting 2 members on gpu:0, gpu:1", joiner.log())
-        self.assertEqual(len(cards_in(joiner.log())), 2)
+        self.assertEqual((len(cards_in(joiner.log())), len(cards_in(host.log()))), (2, 4))
         self.check_run("run")
         product = self.start("host", "matmul", "a.npy", "b.npy", "--transpose-b", "-o", "c.npy", *POOL, "--nodes", 2)
         product.expect(0)

@@ -386,9 +386,10 @@ static void name_error(const char *name, struct nn_error *error)
     text_format(error->text, sizeof error->text, "%s: %s", name, cause.text);
 }
 
-int device_backend_open(struct device_backend **out, struct chosen_device *chosen,
-                        const struct device_backend_config *config, const atomic_bool *cancelled,
-                        struct nn_error *error)
+/* Takes `chosen` only if it succeeds. */
+static int open_on(struct device_backend **out, const struct chosen_device *chosen,
+                   const struct device_backend_config *config, const atomic_bool *cancelled,
+                   struct nn_error *error)
 {
     static const struct backend_type type = {.begin = begin,
                                              .advance = advance,
@@ -400,7 +401,6 @@ int device_backend_open(struct device_backend **out, struct chosen_device *chose
     *error = (struct nn_error){.text = "not enough memory"};
     if (!device) {
         name_error(chosen->label, error);
-        chosen_device_close(chosen);
         return NN_ENOMEM;
     }
     *device = (struct device_backend){
@@ -415,6 +415,7 @@ int device_backend_open(struct device_backend **out, struct chosen_device *chose
 
     if (err < 0) {
         name_error(device->report.name, error);
+        device->chosen.device = NULL;
         close_device(&device->backend);
         return err;
     }
@@ -424,6 +425,21 @@ int device_backend_open(struct device_backend **out, struct chosen_device *chose
     device->report.used_len = opened.used_len;
     *out = device;
     return 0;
+}
+
+int device_backend_open(struct device_backend **out, struct chosen_device *chosen,
+                        const struct device_backend_config *config, const atomic_bool *cancelled,
+                        struct nn_error *error)
+{
+    int err;
+
+    while ((err = open_on(out, chosen, config, cancelled, error)) < 0) {
+        if ((cancelled && *cancelled) || (err = chosen_device_replace(chosen, err)) < 0) {
+            chosen_device_close(chosen);
+            break;
+        }
+    }
+    return err;
 }
 
 const struct device_report *device_backend_report(const struct device_backend *device)

@@ -24,9 +24,9 @@ enum { DEVICE_SERIES_MAX = 2048 }; /* steps */
 
 struct device_backend; /* opaque; begins with a struct backend */
 
-/* Takes `chosen` in any case.  Proves the device's bits, and measures its costs.  Once `cancelled`
- * is set, it fails at the next opportunity; that may be NULL.  NN_EINVAL: the model needs the CPU.
- * NN_ENOMEM.  NN_EDEVICE. */
+/* Takes `chosen` in any case.  Proves the device's bits, and measures its costs.  If that fails, it
+ * goes on to the other cards of the choice.  Once `cancelled` is set, it fails at the next
+ * opportunity; that may be NULL.  NN_EINVAL: the model needs the CPU. NN_ENOMEM.  NN_EDEVICE. */
 int device_backend_open(struct device_backend **out, struct chosen_device *chosen,
                         const struct device_backend_config *config, const atomic_bool *cancelled,
                         struct nn_error *error);

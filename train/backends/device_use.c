@@ -70,7 +70,8 @@ static void give_up_open_device(struct device_use *use, bool is_warning, const c
     give_up(use, is_warning, why);
 }
 
-int device_use_open(struct device_use *use, bool was_proved, struct nn_error *error)
+int device_use_open(struct device_use *use, bool was_proved, const atomic_bool *is_stopping,
+                    struct nn_error *error)
 {
     struct chosen_device chosen;
     struct nn_error why;
@@ -80,14 +81,16 @@ int device_use_open(struct device_use *use, bool was_proved, struct nn_error *er
     int err = chosen_device_open(&chosen, use->choice, &why);
 
     if (err == 0)
-        err = device_backend_open(&use->device, &chosen, &use->config, NULL, &why);
+        err = device_backend_open(&use->device, &chosen, &use->config, is_stopping, &why);
     if (err == 0) {
         take_into_use(use);
+    } else if (is_stopping && *is_stopping) {
+        device_use_close(use);
     } else if (err == NN_EINVAL || was_proved) {
         give_up(use, true, why.text);
     } else {
         *error = (struct nn_error){.key = ""};
-        text_format(error->text, sizeof error->text, "cannot use %s", why.text);
+        text_format(error->text, sizeof error->text, "cannot use %s" DEVICE_REMEDY, why.text);
         return err;
     }
     return 0;

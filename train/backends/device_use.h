@@ -44,7 +44,8 @@ void device_use_init(struct device_use *use, const struct device_backend_config 
                      struct device_choice choice, const struct cpu_speed *cpu);
 
 /* As replica_open_device and replica_close_device. */
-int device_use_open(struct device_use *use, bool was_proved, struct nn_error *error);
+int device_use_open(struct device_use *use, bool was_proved, const atomic_bool *is_stopping,
+                    struct nn_error *error);
 void device_use_close(struct device_use *use);
 
 /* As replica_consider_device. */
