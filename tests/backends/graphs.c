@@ -131,6 +131,7 @@ static void add_window(struct builder *b, struct nn_layer layer)
             layer.kernel[axis] = padded;
         if (layer.stride[axis] == 0)
             layer.stride[axis] = layer.kernel[axis];
+        assert(layer.stride[axis] > 0);
         sides[axis] = (padded - layer.kernel[axis]) / layer.stride[axis] + 1;
     }
     const uint32_t channels = layer.kind == NN_CONV ? layer.units : tip_shape(b).channels;

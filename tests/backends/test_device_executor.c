@@ -182,13 +182,14 @@ static void check_critical_clips(struct nn_device *device, uint64_t seed)
     nn_executor_store(executor, NN_WEIGHTS, workload.weights);
     ck_assert_int_eq(nn_executor_gradient(executor, &step.share, gradient, results), 0);
     step.optim.clip = critical_clip(&workload, gradient) * (1.0 - ULPS * 0x1p-53);
-    for (size_t i = 0; i < 2 * ULPS; i++, step.optim.clip = nextafter(step.optim.clip, INFINITY)) {
+    for (size_t i = 0; i < 2 * ULPS; i++) {
         memcpy(expected, workload.weights, len);
         nn_optim_apply(&step.optim, workload.model, 1, step.share.count, expected, gradient, NULL);
         step.hash = &hashes[i];
         nn_executor_store(executor, NN_WEIGHTS, workload.weights);
         ck_assert_int_eq(nn_executor_train(executor, &step, 1, &finite), 0);
         ck_assert_uint_eq(hashes[i], nn_hash64(expected, len));
+        step.optim.clip = nextafter(step.optim.clip, INFINITY);
     }
     ck_assert_uint_ne(hashes[0], hashes[2 * ULPS - 1]);
     free(results);
@@ -319,7 +320,8 @@ int main(void)
         proof__fails_for_good_on_a_device_that_rounds_differently,
         proof__fails_on_a_device_that_keeps_subnormal_numbers,
     };
-    const size_t count = sizeof tests / sizeof *tests - (getenv("GRADWIRE_REAL_CARD") ? 2 : 0);
+    const size_t count =
+        sizeof tests / sizeof(const TTest *) - (getenv("GRADWIRE_REAL_CARD") ? 2 : 0);
 
     return run_suite("executor", tests, count);
 }

@@ -80,7 +80,7 @@ void card_on_idle(struct sim_card *card, uint64_t steps)
 
 /* ---------- the replica ---------- */
 
-/* NOLINTBEGIN(bugprone-reserved-identifier,readability-identifier-naming): the linker's names. */
+/* NOLINTBEGIN(*-reserved-identifier,readability-identifier-naming): the linker's names. */
 struct device_report __wrap_replica_report(const struct replica *replica);
 void __wrap_replica_consider_device(struct replica *replica);
 uint32_t __real_replica_rehearse(struct replica *replica);
@@ -142,4 +142,4 @@ uint32_t __wrap_replica_train(struct replica *replica, uint64_t first, uint32_t 
     }
     return count;
 }
-/* NOLINTEND(bugprone-reserved-identifier,readability-identifier-naming) */
+/* NOLINTEND(*-reserved-identifier,readability-identifier-naming) */

@@ -14,7 +14,8 @@ enum {
     /* A halt or a Ctrl-C waits for the series in progress, and each series ends with a fetch. */
     SERIES_NS = 250 * NS_PER_MS,
     SERIES_LEAVES_MAX = 1 << 16, /* limits the memory for results */
-    TIMED_STEPS = 4
+    TIMED_STEPS = 4,
+    SLOW_STEP_NS = 50 * NS_PER_MS /* one such step is enough to time */
 };
 
 struct device_backend {
@@ -270,12 +271,14 @@ static int measure_gradients(struct device_backend *device)
 static int measure_series(struct device_backend *device)
 {
     const struct leaves_config *config = &device->config.leaves;
+    const struct device_costs *costs = &device->report.costs;
+    const bool is_slow = costs->fixed_ns + device->pieces_max * costs->leaf_ns > SLOW_STEP_NS;
     struct series_step steps[TIMED_STEPS];
     const struct series series = {.weights = device->arriving,
                                   .state = device->arriving + device->parameters,
                                   .anchor = device->config.has_anchor ? device->arriving : NULL,
                                   .steps = steps,
-                                  .count = min32(TIMED_STEPS, device->steps_max),
+                                  .count = min32(is_slow ? 1 : TIMED_STEPS, device->steps_max),
                                   .wants_hashes = config->schedule.workers == 0};
     const uint64_t started_ns = thread_clock_ns();
     size_t finite;

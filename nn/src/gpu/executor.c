@@ -226,10 +226,11 @@ static int take_device_memory(struct nn_executor *executor, struct needs *needs)
         size_min(device->memory_len / sizeof(float) / RESERVE_SHARE, RESERVE_FLOATS);
     uint64_t limit =
         size_min(available - size_min(reserve, available), device->allocation_max / sizeof(float));
-    int err = driver_check(device);
 
-    if (err == 0)
-        err = allocate(executor, limit, size_min(limit, available / 2), needs);
+    if (driver_check(device) < 0)
+        return NN_EDEVICE;
+    int err = allocate(executor, limit, size_min(limit, available / 2), needs);
+
     while (err == NN_ENOMEM) {
         limit = needs->end - needs->end / 4;
         err = allocate(executor, limit, limit, needs);
@@ -293,7 +294,7 @@ int nn_executor_open(struct nn_executor **out, struct nn_device *device,
     if (trains_rounded(config))
         return nn_fail(error, NN_EINVAL, NULL, "\"math\": \"bf16\" trains only on CPUs");
     struct nn_executor *executor = calloc(1, sizeof *executor);
-    struct needs needs;
+    struct needs needs = {.rows = 0};
 
     if (executor == NULL)
         return nn_fail(error, NN_ENOMEM, NULL, "the host lacks the memory to use it");

@@ -181,8 +181,10 @@ static float sum_of_equal(float leaf, size_t count)
 {
     float sum = 0.0f;
 
-    for (; count > 0; count /= 2, leaf += leaf)
+    for (; count > 0; count /= 2) {
         sum += count % 2 == 1 ? leaf : 0.0f;
+        leaf += leaf;
+    }
     return sum;
 }
 

@@ -456,8 +456,9 @@ static bool read_forward(const struct run *run, void *work)
     return true;
 }
 
-static int run_forward(struct nn_executor *executor, struct forward *f)
+static int run_forward(struct nn_executor *executor, struct forward *f, float *outputs)
 {
+    f->outputs = outputs;
     return run_sequence(executor, &(struct sequence){f->count, start_forward, read_forward, f});
 }
 
@@ -465,23 +466,22 @@ int nn_executor_evaluate(struct nn_executor *executor, uint64_t first, uint64_t 
                          struct nn_result *results, float *outputs)
 {
     const uint32_t leaf = executor->config.test_leaf;
-    struct forward f = {
-        .first = first, .count = count, .lone = count, .outputs = outputs, .results = results};
+    struct forward f = {.first = first, .count = count, .lone = count, .results = results};
 
     assert(leaf >= 1);
     if (dense_sums_in_lanes(leaf))
         f.lone = 0;
     else if (dense_sums_in_lanes(count % leaf))
         f.lone = count - 1;
-    return run_forward(executor, &f);
+    return run_forward(executor, &f, outputs);
 }
 
 int run_inference(struct nn_executor *executor, const struct given_samples *given, size_t count,
                   float *outputs)
 {
-    struct forward f = {.given = given, .count = count, .lone = count, .outputs = outputs};
+    struct forward f = {.given = given, .count = count, .lone = count};
 
-    return run_forward(executor, &f);
+    return run_forward(executor, &f, outputs);
 }
 
 int nn_executor_infer(struct nn_executor *executor, const float *samples, size_t count,

@@ -68,11 +68,17 @@ INLINE void find_sources(struct sources *s, const struct dots_job job, uint32_t 
     }
 }
 
+/* Is the thread's k-th line one of so many? */
+INLINE bool has_line(uint32_t k, const uint32_t lines)
+{
+    return lines % LOADERS == 0 || THREAD / LINE_QUADS + k * LOADERS < lines;
+}
+
 /* Fetches `count` floats from float `within` of a step on, for each of the thread's lines. */
 INLINE void load_floats(SHARED float *to, GLOBAL const float *memory, const struct dots_job job,
                         const struct sources *s, uint32_t within, const int count)
 {
-    const uint32_t step = within / SUM_LANES, loader = THREAD / LINE_QUADS;
+    const uint32_t step = within / SUM_LANES;
     const uint32_t y = quotient(step, s->row_steps), f = within - y * s->row_steps.by * SUM_LANES;
     const uint32_t x = quotient(f, s->samples), sample = f - x * s->samples.by;
     const uint32_t in_y = y * job.stride[0], in_x = x * job.stride[1];
@@ -81,7 +87,7 @@ INLINE void load_floats(SHARED float *to, GLOBAL const float *memory, const stru
     const bool exists = x < job.out[1] && step < s->steps;
 
     EACH_INDEX (k, ROW_LOADS) {
-        if (ROWS % LOADERS == 0 || loader + k * LOADERS < ROWS) {
+        if (has_line(k, ROWS)) {
             copy_floats_async(to + k * LOADERS * LINE, memory + (exists ? s->dy[k] + dy_offset : 0),
                               count, exists);
         }
@@ -90,7 +96,7 @@ INLINE void load_floats(SHARED float *to, GLOBAL const float *memory, const stru
         const bool is_real =
             exists && in_y + s->tap_y[k] < job.in[0] && in_x + s->tap_x[k] < job.in[1];
 
-        if ((COLS % LOADERS == 0 || loader + k * LOADERS < COLS) && s->is_weight[k]) {
+        if (has_line(k, COLS) && s->is_weight[k]) {
             copy_floats_async(to + (ROWS + k * LOADERS) * LINE,
                               memory + (is_real ? s->x[k] + x_offset : 0), count, is_real);
         }

@@ -314,7 +314,6 @@ INLINE struct block block_of(const struct product_job job, const enum product_ki
     const uint32_t col_tile = quotient(BLOCK_X, job.row_tiles);
     const uint32_t batch = kind == PRODUCT_LEAVES ? quotient(BLOCK_Z, job.parts) : BLOCK_Z;
     struct block b = {.kind = kind,
-                      .shared = shared,
                       .a = {.is_along = kind != PRODUCT_TRANSPOSED,
                             .side = ROWS,
                             .own = OWN_ROWS,
@@ -334,6 +333,7 @@ INLINE struct block block_of(const struct product_job job, const enum product_ki
                             .first = col_tile * COLS,
                             .count = job.cols}};
 
+    b.shared = shared;
     if (kind == PRODUCT_WINDOW)
         b.corner = corner_of(job.window, b.x);
     return b;
