@@ -38,7 +38,7 @@ const char *device_choice_opening_text(struct device_choice choice,
 bool device_choice_is_named(struct device_choice choice);
 
 /* Whether the machine has the device, without opening it.  It starts the driver, which can take a
- * second.  The CPU is always there.  NN_EMISSING. */
+ * second.  The CPU is always there.  It fails as nn_device_count does. */
 int device_choice_check(struct device_choice choice, struct nn_error *error);
 
 /* An open device.  A zeroed one is closed. */

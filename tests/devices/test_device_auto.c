@@ -260,8 +260,10 @@ END_TEST
 
 START_TEST(auto__a_card_that_cannot_serve_costs_one_warning)
 {
-    static const char *const faults[][2] = {
-        {"STAND_IN_BUSY", "busy"}, {"STAND_IN_FULL", "memory"}, {"STAND_IN_WRONG_BITS", "bits"}};
+    static const char *const faults[][2] = {{"STAND_IN_BUSY", "busy"},
+                                            {"STAND_IN_FULL", "memory"},
+                                            {"STAND_IN_WRONG_BITS", "bits"},
+                                            {"STAND_IN_MISMATCH", "cannot start"}};
 
     for (size_t i = 0; i < sizeof faults / sizeof *faults; i++) {
         setenv(faults[i][0], "1", 1);

@@ -28,6 +28,9 @@ EXPORTED const bool stand_in_has_kernels = true;
 
 enum { CARDS_MAX = 16, CONTEXTS_MAX = 8, NEVER = -1 };
 
+/* CUDA's status after the driver was upgraded and the machine was not restarted. */
+enum { DRIVER_MISMATCH = 803 };
+
 struct allocation {
     struct guarded memory;
     bool is_pinned;
@@ -160,6 +163,8 @@ unsigned stand_in_init(unsigned flags)
     begin();
     if (flags != 0)
         return end(CUDA_INVALID_VALUE);
+    if (setting("MISMATCH", 0))
+        return end(DRIVER_MISMATCH);
     return end(card_count() > 0 ? CUDA_OK : CUDA_NO_DEVICE);
 }
 

@@ -24,7 +24,7 @@ enum { NN_DEVICE_NAME_MAX = 64 };
 struct nn_device;
 
 /* Loads and starts the driver, which can take a second.  NN_EMISSING: there is no driver or no
- * device, or this build has no kernels for it. */
+ * device, or this build has no kernels for it.  NN_EDEVICE: the driver cannot start. */
 int nn_device_count(enum nn_device_kind kind, uint32_t *count, struct nn_error *error);
 
 /* NN_EMISSING: as above, or the device is too old.  NN_ENOMEM: it is full.  NN_EDEVICE: it is busy

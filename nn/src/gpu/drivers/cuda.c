@@ -152,7 +152,7 @@ static int start_driver(struct api *api, uint32_t *count, struct nn_error *error
     if (status == CUDA_NO_DEVICE || (status == CUDA_OK && !found))
         return nn_fail(error, NN_EMISSING, NULL, "NVIDIA's driver found no card");
     if (status != CUDA_OK) {
-        return nn_fail(error, NN_EMISSING, NULL, "NVIDIA's driver cannot start: %s (CUDA error %u)",
+        return nn_fail(error, NN_EDEVICE, NULL, "NVIDIA's driver cannot start: %s (CUDA error %u)",
                        text_of(api, status), status);
     }
     *count = (uint32_t)found;
