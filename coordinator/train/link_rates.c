@@ -59,7 +59,7 @@ static double rate_before_training(const struct link_rates *rates, const struct 
                               node->measured.path.rate_bytes_per_s);
     const double trial_ns = probed > 0 ? 1e9 * TRIAL_STEPS * 2 * rates->vector_bytes / probed : 0;
     const bool is_like_others = LINKS_ALIKE * probed >= rates->known_bytes_per_s;
-    const bool has_path = node->measured.path.partner_id != 0;
+    const bool has_path = node->measured.path.partner_id != 0 && probed > 0;
 
     if (trial_ns <= fmin(rates->budget_ns, short_trial_ns))
         return has_path ? fmin(hoped, LINKS_ALIKE * probed) : hoped;

@@ -7,7 +7,7 @@ target_link_options(coordinator_bench INTERFACE LINKER:--wrap=rdt_conn_stats,--w
 foreach(module constants_service coord door failure inspection members saving)
   gradwire_test(NAME test_${module} SOURCES test_${module}.c LIBS coordinator_bench LABELS coordinator)
 endforeach()
-foreach(module best block_plan card_plans divergence planner remedy shares speed strategy tasks throttling)
+foreach(module best block_plan card_plans divergence link_rates planner remedy shares speed strategy tasks throttling)
   gradwire_test(NAME test_${module} SOURCES test_${module}.c LIBS coordinator_core LABELS coordinator)
 endforeach()
 gradwire_test(NAME test_local_task SOURCES test_local_task.c LIBS coordinator_core m LABELS coordinator)
