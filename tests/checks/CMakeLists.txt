@@ -29,7 +29,7 @@ gradwire_script_test(NAME check_uv_settings LABELS checks
 gradwire_script_test(NAME check_verdict LABELS checks COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/verdict)
 gradwire_script_test(NAME check_supervise LABELS checks
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/supervise.py ${PROJECT_BINARY_DIR})
-gradwire_script_test(NAME check_full_suite LABELS checks COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/full-suite)
+gradwire_script_test(NAME check_full_suite LABELS checks long COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/full-suite)
 gradwire_script_test(NAME check_usage LABELS checks quick COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/usage)
 gradwire_script_test(NAME check_cycles_tool LABELS checks
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/cycles_tool.py)

@@ -44,7 +44,7 @@ gradwire_label("quick;${matrix_folders}" compat_matmul)
 if(NOT GRADWIRE_SANITIZE)
   # Where several releases have the same case, the gate runs that of the newest.
   foreach(case libgradwire python search_service link_traces matrix_service signatures
-      blocking_rdt released_peer tickets_0_9_0 elastic_c_0_9_0 group_directory_0_9_0
+      blocking_rdt tickets_0_9_0 elastic_c_0_9_0 group_directory_0_9_0
       stored_status_0_9_0 unfinished_products_0_9_0 flags node_cache_0_9_0 pool_machines_0_9_0
       frames_0_9_0 finished_models)
     compat_test(${case} e2e)
@@ -61,7 +61,7 @@ if(NOT GRADWIRE_SANITIZE)
       unfinished_products_0_6_0 frames_0_6_0 tickets_0_7_0 elastic_c_0_7_0 group_directory_0_7_0
       stored_status_0_7_0 unfinished_products_0_7_0 builtin_pool tickets_0_8_0 elastic_c_0_8_0
       group_directory_0_8_0 stored_status_0_8_0 unfinished_products_0_8_0 node_cache_0_8_0 pool_machines
-      frames)
+      frames released_peer)
     compat_test(${case} e2e long)
   endforeach()
   foreach(case interrupted_products interrupted_searches untouched_stores)

@@ -10,7 +10,7 @@ gradwire_test(NAME test_replica SOURCES test_replica.c problem.c ${PROJECT_SOURC
 gradwire_test(NAME test_exchange SOURCES test_exchange.c ranks.c LIBS train LABELS node)
 gradwire_test(NAME test_round_rule SOURCES test_round_rule.c LIBS train LABELS node)
 gradwire_test(NAME test_many_cores SOURCES test_many_cores.c problem.c LIBS imitated_machine train LABELS node)
-gradwire_label(heavy test_replica)
+gradwire_label(heavy test_replica test_many_cores)
 # A sanitizer has an allocator of its own.
 if(NOT GRADWIRE_SANITIZE)
   gradwire_test(NAME test_steady
