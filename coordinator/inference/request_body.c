@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/inference/request_body.h>
 
+#include <coordinator/inference/form_data.h>
 #include <coordinator/inference/model_inputs.h>
 
 #include <stdio.h>
@@ -120,13 +121,32 @@ static bool load_file(const struct request_body *body, struct infer_request *req
     return true;
 }
 
+/* The body, or the file in it if it is a form. */
+static bool find_payload(struct form_span *payload, const struct http_request *http,
+                         struct infer_request *request)
+{
+    payload->bytes = http_body(http, &payload->len);
+    if (!has_type(http, FORM_DATA_TYPE))
+        return true;
+    const char *problem = form_data_file(payload, http_header(http, "Content-Type"), *payload);
+
+    return !problem || infer_fail(request, HTTP_BAD_REQUEST,
+                                  "the form %s; send one file (curl -F file=@NAME), or its bytes "
+                                  "alone (curl --data-binary @NAME)",
+                                  problem);
+}
+
 bool request_body_decode(const struct request_body *body, struct infer_request *request)
 {
     const char *json_len = http_header(body->http, REQUEST_JSON_LEN_HEADER);
     const bool has_columns = model_inputs_has_columns(body->setup);
-    struct nn_contents contents = {.format = NN_TABLE};
-    const char *bytes = contents.bytes = http_body(body->http, &contents.len);
-    const size_t len = contents.len;
+    struct form_span payload;
+
+    if (!find_payload(&payload, body->http, request))
+        return false;
+    const char *bytes = payload.bytes;
+    const size_t len = payload.len;
+    struct nn_contents contents = {.format = NN_TABLE, .bytes = bytes, .len = len};
 
     if (json_len) {
         char *end;

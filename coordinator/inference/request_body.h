@@ -4,7 +4,8 @@
 
 /*
  * Tells tensors from the files that `predict` takes: JSON rows, CSV or an image.  The contents
- * decide, because curl labels every body as a form.
+ * decide, because curl labels every body as a URL-encoded form.  A multipart form stands for the
+ * one file in it.
  */
 
 #include <coordinator/inference/models.h>

@@ -103,6 +103,28 @@ def images(service):
     assert '"inputs"' in service.request(PHOTOS, NEW[0], expect=400)["error"]
 
 
+def forms(service):
+    def form(*parts, boundary=b"B"):
+        return b"".join(b"--%s\r\nContent-Disposition: form-data; %s\r\n\r\n%s\r\n" % (boundary, *part)
+                        for part in parts) + b"--%s--\r\n" % boundary
+
+    photo = (service.place.path / "photos/a/0.png").read_bytes()
+    want = predict(service, "photos-run", "upload.png", photo)
+    curl = ("curl", "-sSf", "--noproxy", "*", f"http://{service.address}{PHOTOS}", "-F", "filename=a", "-F")
+    expect_scores(json.loads(e2e.finish(service.place.start(*curl, "f=@upload.png", "-F", "after=1"))[0]), want)
+    typed, file = {"Content-Type": "multipart/form-data; boundary=B"}, (b'name="f"; filename="a"', photo)
+    expect_scores(service.request(PHOTOS, form((b'name="blank"; filename=""', b""), file), typed), want)
+    quoted = {"Content-Type": 'Multipart/Form-Data; charset=utf-8; boundary="a b"'}
+    expect_scores(service.request(PHOTOS, form((b"name=f; filename=a", photo), boundary=b"a b"), quoted), want)
+    for table in as_csv(NEW), json.dumps(NEW).encode():
+        assert service.request(ROWS, form((file[0], table)), typed) == service.request(ROWS, table)
+    for body, headers, text in ((form(file, file), typed, "several files"), (form(file)[:-9], typed, "incomplete"),
+                                (form((b'name="BMI"', b"1")), typed, "no file"), (photo, quoted, "lacks the boundary"),
+                                (form(file), {"Content-Type": "multipart/form-data"}, "no valid boundary")):
+        error = service.request(PHOTOS, body, headers, expect=400)["error"]
+        assert text in error and "curl -F" in error, error
+
+
 def empty_batches(service):
     columns = [{"name": name, "datatype": "BYTES", "shape": [0], "data": []} for name in NEW[0]]
     array = {"name": "input", "datatype": "UINT8", "shape": [0, 3, 8, 8]}
@@ -133,7 +155,7 @@ def files():
     with e2e.Place(1, 1) as place:
         train(place)
         service = Service(place, "--standalone", 0, "--model", "rows=rows-run", "--model", "photos=photos-run")
-        for case in (rows, images, empty_batches, absolute_targets):
+        for case in (rows, images, forms, empty_batches, absolute_targets):
             case(service)
         service.stop()
 
