@@ -18,11 +18,20 @@ enum {
     SMALL_REQUEST_LEN = 4 * MIB,   /* larger ones leave this much for such requests */
     REQUESTS_LEN_MAX = 1024 * MIB, /* of all together, since other programs may share the machine */
     SAMPLE_BYTES_EACH = 40,        /* that a request for one sample reserves for each input */
+    LOADING_BLOCK_LEN = 128 << 10,
     HEAP_BLOCK_MIN = MIB,
     HEAP_BLOCK_MAX = 32 * MIB, /* glibc allows no more */
     BLOCKS_PER_ARENA = 32,
     ARENAS_MAX = 16
 };
+
+static int heap_block_len = HEAP_BLOCK_MIN;
+
+static void set_heap_block(int len)
+{
+    mallopt(M_MMAP_THRESHOLD, len);
+    mallopt(M_TRIM_THRESHOLD, 2 * len);
+}
 
 /* Each of malloc's arenas keeps about a block's worth of freed memory, and larger blocks are
  * unmapped.  Left to itself, glibc keeps up to 64 MiB in the arena of every connection's thread. */
@@ -32,8 +41,8 @@ void models_prepare_heap(const struct budget *budget)
     const double block_len = fmin(fmax(blocks_len / ARENAS_MAX, HEAP_BLOCK_MIN), HEAP_BLOCK_MAX);
     const double arenas = fmax(1, blocks_len / block_len);
 
-    mallopt(M_MMAP_THRESHOLD, (int)block_len);
-    mallopt(M_TRIM_THRESHOLD, 2 * (int)block_len);
+    heap_block_len = (int)block_len;
+    set_heap_block(heap_block_len);
     mallopt(M_ARENA_MAX,
             (int)fmin(arenas, budget->heap_arenas > 0 ? budget->heap_arenas : BUDGET_THREADS_MAX));
 }
@@ -164,6 +173,9 @@ int models_load(struct models *models, struct served_model *model, char why[SETU
                                             .mutex = PTHREAD_MUTEX_INITIALIZER};
     }
     pthread_mutex_lock(&models->loading);
+    /* Weights get mappings of their own.  Each reload may run on a different arena, and malloc_trim
+     * does not give back the end of one. */
+    set_heap_block(LOADING_BLOCK_LEN);
     if (version)
         code = read_consistently(models, version, model->dir, &error);
     if (code == 0) {
@@ -173,6 +185,7 @@ int models_load(struct models *models, struct served_model *model, char why[SETU
         pthread_mutex_unlock(&models->mutex);
     }
     models_release(unused); /* before the next load, which may need its memory */
+    set_heap_block(heap_block_len);
     pthread_mutex_unlock(&models->loading);
     if (code != 0)
         text_format(why, SETUP_WHY_MAX, "model %s: %s", model->name, error.text);

@@ -237,6 +237,19 @@ def served_models() -> None:
         assert max(held_mib) < held_mib[0] + 3, held_mib
         assert status_mib(service, "VmHWM") < 160
 
+        # With ample memory, each connection's thread has a heap of its own that could keep old weights.
+        service = place.start(COORDINATOR, *words)
+        address = wait_for(service, r"serving at http://(\S+)/v2")[1]
+        with contextlib.ExitStack() as connections:
+            held_mib = []
+            for _ in range(10):
+                connection = http.client.HTTPConnection(address, timeout=100)
+                connections.callback(connection.close)
+                connection.request("POST", "/v2/repository/models/heavy/load")
+                assert connection.getresponse().status == 200
+                held_mib.append(status_mib(service, "RssAnon"))
+        assert max(held_mib) < held_mib[0] + 7, held_mib  # A version takes 8 MiB, and a connection 0.4.
+
 
 class PhotoService:
     """A model of images on a server with the smallest budget, 16 MiB. That leaves about 13 MiB for requests."""
