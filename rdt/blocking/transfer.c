@@ -89,7 +89,7 @@ int rdt_socket_send(struct rdt_socket *s, const void *bytes, size_t len, uint64_
         return cause_record(RDT_EINVAL, "bytes is NULL, but len is %zu", len);
     m = buffers_take(&s->service->buffers, &s->cursor, sizeof *m + (uint64_t)len);
     if (!m)
-        return cause_from_code(RDT_ENOMEM);
+        return cause_record(RDT_ENOMEM, "out of memory for a copy of the message, %zu bytes", len);
     m->len = len;
     if (len > 0)
         memcpy(m->bytes, bytes, len);
