@@ -148,6 +148,17 @@ void model_memory_return(struct model_memory *memory, struct workspace *workspac
     unlock_and_wake(memory);
 }
 
+bool model_memory_has_idle(struct model_memory *memory, const void *owner)
+{
+    pthread_mutex_lock(&memory->mutex);
+    const struct workspace *at = TAILQ_FIRST(&memory->idle);
+
+    while (at && at->kind.owner != owner)
+        at = TAILQ_NEXT(at, link);
+    pthread_mutex_unlock(&memory->mutex);
+    return at != NULL;
+}
+
 void model_memory_forget(struct model_memory *memory, const void *owner)
 {
     pthread_mutex_lock(&memory->mutex);

@@ -62,6 +62,9 @@ struct workspace *model_memory_take(struct model_memory *memory, const struct wo
                                     bool waits);
 void model_memory_return(struct model_memory *memory, struct workspace *workspace);
 
+/* Whether a workspace of the owner is waiting for its next caller. */
+bool model_memory_has_idle(struct model_memory *memory, const void *owner);
+
 /* Frees an owner's workspaces, none of which may be taken. */
 void model_memory_forget(struct model_memory *memory, const void *owner);
 

@@ -5,6 +5,7 @@ import contextlib
 import ctypes
 import functools
 import os
+import resource
 import weakref
 from collections.abc import Iterator
 from ctypes import POINTER, byref, c_bool, c_char_p, c_size_t, c_uint32, c_uint64, c_void_p
@@ -25,6 +26,7 @@ from ._owned import cpu_group_number
 from ._sample_file import SampleFile
 from ._thread_limit import thread_limit
 from ._warnings import warn_caller, warning_in
+from .errors import Error
 
 _Report = ctypes.c_char * (16 << 10)  # COMPUTE_REPORT_MAX
 _DIRECTORY = Path("/model")  # It does not exist. `reword` knows the files of a model by their names in a directory.
@@ -63,6 +65,7 @@ class _Samples(ctypes.Structure):
         ("data", c_void_p),
         ("count", c_uint64),
         ("done", c_uint64),
+        ("renew_guard", c_void_p),
         ("is_worth_threads", c_bool),
         ("device", c_void_p),
         ("thread_limit", c_uint32),
@@ -88,6 +91,9 @@ def _api() -> ctypes.CDLL:
 
 @contextlib.contextmanager
 def _path_of(content: bytes) -> Iterator[bytes]:
+    limit = resource.getrlimit(resource.RLIMIT_FSIZE)[0]
+    if limit != resource.RLIM_INFINITY and len(content) > limit:
+        raise Error(f"loading the model takes a file of {len(content)} bytes in memory, but ulimit -f allows {limit}")
     with open(memory_file("model"), "wb") as file:
         file.write(content)
         file.flush()

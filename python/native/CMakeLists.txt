@@ -10,12 +10,12 @@ function(add_compute_library name)
     C_VISIBILITY_PRESET hidden LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/lib)
 endfunction()
 
-add_compute_library(gradwire_compute cards.c threads.c)
+add_compute_library(gradwire_compute cards.c memory.c threads.c)
 
 # Predictions.  They read no files of samples, so the library takes the readers of the core build.
 # Otherwise it would bring the system's image libraries into a process that has its own.
 target_sources(gradwire_compute PRIVATE predict.c ../../nn/src/readers/io/image_absent.c ../../nn/src/readers/io/npz_absent.c)
-set_source_files_properties(cards.c model.c predict.c sample_file.c PROPERTIES COMPILE_DEFINITIONS _GNU_SOURCE)
+set_source_files_properties(cards.c memory.c model.c predict.c sample_file.c PROPERTIES COMPILE_DEFINITIONS _GNU_SOURCE)
 
 # A second library has those readers, for a prediction that is given a path.
 add_compute_library(gradwire_files sample_file.c)

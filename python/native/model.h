@@ -12,7 +12,6 @@
 
 struct compute_model {
     struct loaded_model loaded;
-    struct model_memory memory;
     locale_t c_locale;
 };
 

@@ -1,13 +1,12 @@
 /* SPDX-License-Identifier: MIT */
 #include <python/native/predict.h>
 
-#include <cluster/util/budget.h>
-#include <cluster/util/clock.h>
 #include <cluster/util/cpu_group.h>
 #include <cluster/util/numbers.h>
 #include <cluster/util/text.h>
 #include <coordinator/inference/dataset_outputs.h>
 #include <coordinator/inference/prediction.h>
+#include <python/native/memory.h>
 #include <python/native/model.h>
 #include <python/native/stack.h>
 #include <python/native/threads.h>
@@ -18,20 +17,6 @@
 /* Of one thread in one call, which is about a tenth of a second. */
 static const double call_cost_max = 0x1p33;
 static const double device_call_cost_max = 0x1p38; /* of a card */
-
-/* Reading the limits takes longer than many predictions, so a thread keeps them for a second. */
-static struct machine_limits recent_machine(void)
-{
-    static _Thread_local struct machine_limits machine;
-    static _Thread_local uint64_t expiry_ns;
-    const uint64_t now_ns = clock_now_ns();
-
-    if (now_ns >= expiry_ns) {
-        machine = machine_here();
-        expiry_ns = now_ns + NS_PER_S;
-    }
-    return machine;
-}
 
 struct loading {
     struct compute_model *model;
@@ -45,16 +30,12 @@ static int load(void *context, char report[COMPUTE_REPORT_MAX])
     const struct setup *setup = &model->loaded.setup;
     struct nn_error error = {.key = ""};
 
-    model_memory_init(&model->memory, 0);
     if (loaded_model_read_config(&model->loaded, loading->config, &error) < 0 ||
-        loaded_model_read_weights(&model->loaded, loading->weights, &model->memory, &error) < 0)
+        loaded_model_read_weights(&model->loaded, loading->weights, compute_memory(), &error) < 0)
         return compute_fail(EXIT_USAGE, error.text, report);
     if (prediction_has_classes(setup) && prediction_width(setup) > PREDICTION_CLASSES_MAX)
         return compute_fail(EXIT_USAGE, "float32 cannot number so many classes", report);
-    const struct machine_limits machine = machine_here();
-
-    model_memory_set_limit(&model->memory,
-                           budget_for(&machine, &(struct demand){.threads = 1}).heap_len);
+    compute_machine(true); /* the weights leave less for the budget */
     return compute_report_notes(&setup->notes, report);
 }
 
@@ -219,7 +200,6 @@ static bool keep_results(void *context, uint64_t first, size_t count, const floa
 struct fitting {
     const struct dataset_pass *pass;
     const struct machine_limits *machine;
-    struct model_memory *memory;
     uint32_t threads;
 };
 
@@ -227,20 +207,22 @@ static void *fit_threads(void *arg)
 {
     struct fitting *fitting = arg;
 
-    fitting->threads = dataset_pass_fit(fitting->pass, fitting->machine, 0, fitting->memory);
+    fitting->threads = dataset_pass_fit(fitting->pass, fitting->machine, 0, compute_memory());
     return NULL;
 }
 
-static uint32_t count_threads(struct compute_model *model, const struct dataset_pass *pass,
-                              uint32_t limit)
+static uint32_t count_threads(const struct dataset_pass *pass, uint32_t limit)
 {
     if (inference_threads_max(&pass->block) == 1)
         return 1;
-    struct machine_limits machine = recent_machine();
+    const bool is_long = pass->first == 0 && block_cost(&pass->block) > call_cost_max;
+    const bool needs_workspace =
+        !pass->device && !model_memory_has_idle(compute_memory(), pass->model);
+    struct machine_limits machine = compute_machine(is_long || needs_workspace);
 
     if (limit > 0)
         machine.cpu_share = machine.cpu_share > 0 ? min32(machine.cpu_share, limit) : limit;
-    struct fitting fitting = {.pass = pass, .machine = &machine, .memory = &model->memory};
+    struct fitting fitting = {.pass = pass, .machine = &machine};
 
     return compute_with_stack(fit_threads, &fitting) ? fitting.threads : 1;
 }
@@ -301,16 +283,18 @@ int gradwire_compute_predict(struct compute_model *model, struct compute_samples
                                 .receive = keep_results,
                                 .context = &results};
 
+    if (samples->renew_guard)
+        samples->renew_guard();
     results.values = out;
     pass.block.m = samples->count - samples->done;
-    uint32_t fitting = count_threads(model, &pass, samples->thread_limit);
+    uint32_t fitting = count_threads(&pass, samples->thread_limit);
     struct cpu_group group = {.is_joined = false};
 
     if (samples->device->is_wanted) /* a failure leaves the work to the CPU */
         compute_as_command(model, choose_device,
                            &(struct choosing){&pass, samples->device, fitting}, report);
     if (pass.device)
-        fitting = count_threads(model, &pass, samples->thread_limit); /* for larger batches */
+        fitting = count_threads(&pass, samples->thread_limit); /* for larger batches */
     if (fitting > 1 && samples->thread_limit == 0 && block_cost(&pass.block) > call_cost_max)
         cpu_group_join_number(&group, samples->cpu_group);
     const uint32_t threads = cpu_group_allows(&group, fitting);

@@ -41,6 +41,7 @@ struct compute_input {
 struct compute_samples {
     struct nn_dataset *data;
     uint64_t count, done;
+    void (*renew_guard)(void); /* of a mapped file, before each part of the work; may be NULL */
     bool is_worth_threads;
 
     /* The caller then sets the device, and the other two if it is worth threads. */

@@ -96,11 +96,13 @@ int gradwire_compute_file_open(struct compute_file *file, struct compute_samples
     static_assert((int)SETUP_WHY_MAX <= COMPUTE_REPORT_MAX,
                   "table_parts_explain writes the report");
     struct loading loading = {.file = file, .setup = &model->loaded.setup};
-    const int code = compute_as_command(model, load, &loading, report);
+    int code = compute_as_command(model, load, &loading, report);
 
     if (code == EXIT_DONE)
-        return compute_take_samples(samples, model, loading.data.samples, report);
-    nn_data_free(&loading.data);
+        code = compute_take_samples(samples, model, loading.data.samples, report);
+    else
+        nn_data_free(&loading.data);
+    samples->renew_guard = guarded_map_renew;
     return code;
 }
 

@@ -17,6 +17,7 @@
 #include "library_copy.h"
 
 #include <assert.h>
+#include <errno.h>
 #include <limits.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -208,12 +209,15 @@ static int open_library(struct library *lib, struct nn_error *error)
         lib->handle = original;
         return 0;
     }
+    errno = 0;
     lib->handle = library_copy_open(original, symbol, &lib->fd);
+    const char *cause = errno == EFBIG ? "is larger than ulimit -f allows; raise that limit"
+                                       : "needs /proc and an executable memfd";
+
     if (copies_count == 0)
         dlclose(original);
     if (lib->handle == NULL) {
-        nn_fail(error, NN_EMISSING, NULL,
-                "cannot load a copy of OpenBLAS, which needs /proc and an executable memfd");
+        nn_fail(error, NN_EMISSING, NULL, "cannot load a copy of OpenBLAS, which %s", cause);
         return NN_EMISSING;
     }
     return 0;
@@ -514,6 +518,8 @@ uint32_t nn_blas_reserve(uint32_t callers, bool maps_now)
 
         copies[i].callers = maps_now ? map_buffers(&copies[i], wanted) : wanted;
         left -= copies[i].callers;
+        if (copies[i].callers < wanted && i + 1 == copies_count)
+            break; /* a further copy would not fit either */
     }
     return callers - left;
 }

@@ -2,6 +2,7 @@
 #include <python/native/matrices/local_run.h>
 
 #include <blocks/kernel.h>
+#include <blocks/ops/op.h>
 #include <cluster/util/clock.h>
 #include <cluster/util/cpu_group.h>
 #include <cluster/util/numbers.h>
@@ -12,11 +13,13 @@
 #include <coordinator/dispatch/tile_group.h>
 #include <coordinator/dispatch/tile_records.h>
 #include <lib/src/error.h>
+#include <python/native/memory.h>
 #include <python/native/stack.h>
 #include <python/native/threads.h>
 
+#include <malloc.h>
+#include <math.h>
 #include <pthread.h>
-#include <sched.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/mman.h>
@@ -31,7 +34,12 @@ enum {
 
 static const double short_cost_max = 0x1p32;
 
-static struct budget budget;
+static const struct demand usual_demand = {.thread_len = BUDGET_SERVICE_THREAD_LEN,
+                                           .is_coordinator = true};
+
+static struct budget first_budget;
+static _Atomic uint32_t blas_callers = 1; /* that have a buffer */
+static _Atomic uint32_t wanted_callers;   /* by all calls in progress */
 
 /* ---------- forks ---------- */
 
@@ -59,32 +67,74 @@ static void resume_tasks(void)
     pthread_rwlock_unlock(&tasks_lock);
 }
 
+static void start_child(void)
+{
+    init_tasks_lock();
+    wanted_callers = 0;
+}
+
+void local_run_begin_task(void)
+{
+    pthread_rwlock_rdlock(&tasks_lock);
+}
+
+void local_run_end_task(void)
+{
+    pthread_rwlock_unlock(&tasks_lock);
+}
+
+/* ---------- the budget ---------- */
+
 int gradwire_compute_start_matrices(void)
 {
-    const struct demand demand = {.thread_len = BUDGET_SERVICE_THREAD_LEN, .is_coordinator = true};
     struct nn_error error;
     char why[BUDGET_TEXT_MAX];
 
-    if (budget.threads > 0)
+    if (first_budget.threads > 0)
         return 0;
     const int err = nn_blas_open_private(&error);
     if (err < 0)
         return error_set(err == NN_ENOMEM ? GRADWIRE_ENOMEM : GRADWIRE_ESYS, "%s", error.text);
-    budget = kernel_budget_in_library(machine_here(), demand);
-    if (budget.threads == 0) {
-        budget_explain(&budget, why, sizeof why);
+    first_budget = kernel_budget_in_library(machine_here(), usual_demand);
+    if (first_budget.threads == 0) {
+        budget_explain(&first_budget, why, sizeof why);
         return error_set(GRADWIRE_ENOMEM, "%s", why);
     }
     init_tasks_lock();
-    pthread_atfork(hold_tasks, resume_tasks, init_tasks_lock);
+    pthread_atfork(hold_tasks, resume_tasks, start_child);
     return 0;
+}
+
+/* For as many threads as there were CPUs at the start.  It has none if even one does not fit. */
+static struct budget current_budget(bool wants_fresh)
+{
+    struct demand demand = usual_demand;
+
+    demand.threads = first_budget.wanted;
+    return kernel_budget_now(compute_machine(wants_fresh), demand);
+}
+
+/* Threads that get no buffer of the BLAS wait for each other in kernel_enter. */
+static void provide_callers(uint32_t wanted)
+{
+    wanted = min32(wanted, first_budget.blas_callers);
+    if (wanted > blas_callers)
+        wanted = min32(wanted, current_budget(false).blas_callers);
+    if (wanted <= blas_callers)
+        return;
+    hold_tasks();
+    blas_callers = kernel_add_callers(wanted);
+    resume_tasks();
+    compute_machine(true); /* the buffers have taken address space */
 }
 
 /* ---------- tasks ---------- */
 
 struct run {
     struct operation *operation;
+    struct budget budget; /* zeroed if it needs only one thread and no cache */
     uint32_t threads;
+    size_t cache_len;
     bool is_short;
     struct local_context *contexts; /* (threads) */
     struct cpu_group group;
@@ -123,9 +173,9 @@ static void work(void *arg, uint32_t part, uint32_t thread)
 
     (void)thread;
     while (take_task(run, &task)) {
-        pthread_rwlock_rdlock(&tasks_lock);
+        local_run_begin_task();
         local_task_run(&task, &run->contexts[part]);
-        pthread_rwlock_unlock(&tasks_lock);
+        local_run_end_task();
         if (task.error) {
             pthread_mutex_lock(&run->mutex);
             run->operation->error = task.error;
@@ -171,20 +221,25 @@ bool local_run_is_short(const struct operation *operation)
     return block_cost(&operation->block) < short_cost_max && !has_io(operation);
 }
 
-/* The affinity mask may have shrunk since the start, as it does in the workers of a sweep. */
-static uint32_t count_threads(const struct block *block, uint32_t limit)
+static uint32_t worthwhile_threads(const struct block *block, uint32_t limit)
 {
     const double worthwhile = block_cost(block) / THREAD_COST_MIN;
-    uint32_t threads = limit > 0 ? limit : budget.threads;
-    cpu_set_t cpus;
+    const uint32_t most = limit > 0 ? limit : first_budget.wanted;
 
-    if (worthwhile < 2)
-        return 1;
-    if (limit == 0 && sched_getaffinity(0, sizeof cpus, &cpus) == 0)
-        threads = min32(threads, (uint32_t)CPU_COUNT(&cpus));
-    if (budget.threads < budget.wanted)
-        threads = min32(threads, budget.threads);
-    return worthwhile < threads ? (uint32_t)worthwhile : threads;
+    return worthwhile < most ? (uint32_t)fmax(1, worthwhile) : most;
+}
+
+/* The CPUs may have become fewer since the start, as they do in the workers of a sweep. */
+static uint32_t count_threads(const struct block *block, uint32_t limit,
+                              const struct budget *budget)
+{
+    uint32_t threads = worthwhile_threads(block, limit);
+
+    if (limit == 0)
+        threads = min32(threads, budget->cpus);
+    if (budget->threads < first_budget.wanted)
+        threads = min32(threads, budget->threads);
+    return threads > 0 ? threads : 1;
 }
 
 /* A stack of matrices times one matrix is a single product.  Other stacks are folded tile by tile,
@@ -217,8 +272,9 @@ static void *take_cache_memory(size_t len)
 {
     void *memory = atomic_exchange(&spare_cache_memory, NULL);
 
-    if (memory)
+    if (memory && malloc_usable_size(memory) >= len)
         return memory;
+    free(memory);
     memory = aligned_alloc(HUGE_PAGE_LEN, len);
     if (memory)
         madvise(memory, len, MADV_HUGEPAGE);
@@ -235,8 +291,8 @@ static void return_cache_memory(void *memory, size_t len)
 /* Without the cache, each tile reads its panels from the files again. */
 static void run_with_cache(struct run *run)
 {
-    const size_t len = budget.read_cache_len / HUGE_PAGE_LEN * HUGE_PAGE_LEN;
-    void *memory = has_io(run->operation) ? take_cache_memory(len) : NULL;
+    const size_t len = run->cache_len;
+    void *memory = len > 0 ? take_cache_memory(len) : NULL;
     struct read_cache *cache = memory ? calloc(1, sizeof *cache) : NULL;
 
     if (cache) {
@@ -254,6 +310,34 @@ static void run_with_cache(struct run *run)
     return_cache_memory(memory, len);
 }
 
+/* Takes the threads' memory and the cache from what models and other calls leave, and returns its
+ * length.  If nothing is left, the call still computes on one thread, without a cache. */
+static size_t reserve_memory(struct run *run)
+{
+    const struct operation *operation = run->operation;
+    size_t thread_len = BUDGET_SERVICE_THREAD_LEN;
+
+    if (run->budget.threads == 0)
+        return 0;
+    if (operation->matches.add) {
+        const struct block tile = operation_typical_tile(operation).block;
+
+        thread_len = tile_thread_len(&tile) + operation->needed;
+        run->threads = budget_threads_within(run->budget.scratch_len, run->threads, thread_len);
+    }
+    if (has_io(operation))
+        run->cache_len = run->budget.read_cache_len / HUGE_PAGE_LEN * HUGE_PAGE_LEN;
+    for (; run->threads > 0; run->threads /= 2) {
+        const size_t len = run->cache_len + run->threads * thread_len;
+
+        if (model_memory_reserve(compute_memory(), len, 0))
+            return len;
+    }
+    run->threads = 1;
+    run->cache_len = 0;
+    return 0;
+}
+
 static void run_tiles(struct run *run)
 {
     struct operation *operation = run->operation;
@@ -263,16 +347,17 @@ static void run_tiles(struct run *run)
         operation->error = operation_no_memory;
         return;
     }
-    if (operation->matches.add) {
-        const struct block tile = operation_typical_tile(operation).block;
+    const size_t reserved_len = reserve_memory(run);
+    const uint32_t callers = tile_op_of(&operation->block)->calls_blas ? run->threads : 0;
 
-        run->threads = budget_threads_within(budget.scratch_len, run->threads,
-                                             tile_thread_len(&tile) + operation->needed);
-    }
+    provide_callers(atomic_fetch_add(&wanted_callers, callers) + callers);
     run_tasks(run, LOCAL_SEED, bound_seeds_parts(operation->seeds));
     run_with_cache(run);
     if (operation_partials_len(operation) > 0 || operation->matches.finish)
         run_tasks(run, LOCAL_FINISH, partial_sums_parts(operation));
+    wanted_callers -= callers;
+    if (reserved_len > 0)
+        model_memory_release(compute_memory(), reserved_len);
 }
 
 struct request {
@@ -285,11 +370,15 @@ static void *run_request(void *arg)
     const struct request *request = arg;
     struct operation *operation = request->operation;
     const struct local_threads threads = request->threads;
-    const uint32_t count = count_threads(&operation->block, threads.limit);
+    const bool is_short = local_run_is_short(operation);
+    const bool is_small = is_short && worthwhile_threads(&operation->block, threads.limit) == 1;
+    const struct budget budget = is_small ? (struct budget){0} : current_budget(!is_short);
+    const uint32_t count = count_threads(&operation->block, threads.limit, &budget);
     struct strip_pool *strips = has_io(operation) ? strip_pool_open(count + SPARE_STRIPS) : NULL;
     struct run run = {.operation = operation,
+                      .budget = budget,
                       .threads = count,
-                      .is_short = local_run_is_short(operation),
+                      .is_short = is_short,
                       .contexts = calloc(count, sizeof *run.contexts),
                       .mutex = PTHREAD_MUTEX_INITIALIZER};
 

@@ -15,6 +15,11 @@
  * environment for a moment, so the caller holds the GIL.  Returns a gradwire_status. */
 COMPUTE_EXPORT int gradwire_compute_start_matrices(void);
 
+/* These enclose other work that may call the BLAS.  A fork, and a call that maps further buffers of
+ * the BLAS, wait for it. */
+void local_run_begin_task(void);
+void local_run_end_task(void);
+
 struct local_threads {
     uint32_t limit; /* 0: the process's CPUs */
     uint32_t group; /* without a limit, a long call divides those with this cpu_group */

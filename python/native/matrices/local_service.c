@@ -183,10 +183,12 @@ static void *open_call(void *arg)
     const struct opening *opening = arg;
     struct gradwire_future *future = opening->future;
 
+    local_run_begin_task(); /* a search may estimate its matches */
     future->is_open =
         call_describe(&future->call.operation.block, opening->request, &future->reply) &&
         call_open(&future->call, &future->cluster->regions, opening->request, opening->layouts,
                   &future->reply);
+    local_run_end_task();
     return NULL;
 }
 
