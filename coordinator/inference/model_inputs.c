@@ -231,6 +231,11 @@ static bool check_empty_array(const struct setup *setup, struct infer_request *r
                       nn_model_inputs(setup->model));
 }
 
+static bool may_allocate(size_t len, void *request)
+{
+    return infer_reserve(request, len);
+}
+
 static bool parse(const struct setup *setup, struct infer_request *request,
                   struct nn_contents contents, struct nn_notes *notes)
 {
@@ -243,8 +248,12 @@ static bool parse(const struct setup *setup, struct infer_request *request,
     options.csv = (struct nn_csv){
         has_header(setup) ? NN_HEADER_YES : NN_HEADER_NO, ',', '.', "UTF-8", 0, options.csv.missing,
         .is_unchecked = options.csv.is_unchecked};
+    options.images.may_allocate = may_allocate;
+    options.images.arg = request;
     const int err = nn_data_parse(&data, setup->schema, &contents, &options, notes, &error);
 
+    if (err < 0 && request->status != 0)
+        return false;
     if (err == NN_ENOMEM)
         return infer_no_memory(request);
     if (err < 0) {

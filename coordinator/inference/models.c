@@ -260,6 +260,9 @@ static void release_for_request(void *context, size_t len)
 {
     struct models *models = context;
 
+    /* Names and trees of JSON are many small blocks, which the heap would keep. */
+    if (len > models->memory_len / BLOCKS_PER_ARENA)
+        malloc_trim(0);
     model_memory_release(&models->memory, len);
     models->requests_len -= len;
 }

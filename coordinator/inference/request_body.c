@@ -8,7 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* For a byte of a table: its copies, its cells as floats, and the names of its categories. */
+/* For a byte of a table: its copies, also in names, and the cells of a record.  The reader asks for
+ * the rest as it goes. */
 enum { TABLE_BYTES_EACH = 20 };
 
 static bool has_type(const struct http_request *http, const char *type)

@@ -298,6 +298,44 @@ def served_photos() -> None:
         assert status_mib(service.process, "VmHWM") < before_mib + 13
 
 
+def served_tables() -> None:
+    """A small body can stand for very many names, cells or values. The server has 16 MiB for all of them."""
+    with Files() as place:
+        (place.path / "t.csv").write_text("a,b,y\n" + "".join(f"{i / 7},{'uvw'[i % 3]},{i % 2}\n" for i in range(40)))
+        finish(place.coordinator("init", "t.csv", "--label", "y", "-o", "t.json"))
+        words = ("--standalone", 0, "--threads", 1)
+        finish(place.coordinator("train", "t.json", "--out", "m", "--set", "train.epochs=1", *words))
+        service = place.start(*memory_max(place, 48), COORDINATOR, "serve", "--http", ":0", "--model", "m=m", *words)
+        address = wait_for(service, r"serving at http://(\S+)/v2")[1]
+
+        def status_of(body: object) -> int:
+            with contextlib.closing(http.client.HTTPConnection(address, timeout=100)) as connection:
+                text = body if isinstance(body, str) else json.dumps(body, separators=(",", ":"))
+                connection.request("POST", "/v2/models/m/infer", text)
+                return connection.getresponse().status
+
+        row, names = {"a": 1, "b": "u"}, [f"{i:x}_" for i in range(40000)]
+        tensors = [
+            {"name": "a", "datatype": "INT8", "shape": [len(names)], "data": [1] * len(names)},
+            {"name": "b", "datatype": "BYTES", "shape": [len(names)], "data": names},
+        ]
+        bodies = {
+            "columns": f"a,b,{','.join(names)}\n1,u{',' * len(names)}\n",
+            "categories": "a,b\n" + "".join(f"1,{name}\n" for name in names),
+            "categories in a tensor": {"inputs": tensors},
+            "keys": row | dict.fromkeys(names, 1),
+            "a key in each row": [row, *({name: 1} for name in names[:3000])],
+            "empty rows": [row | dict.fromkeys(names[:1000], 1), *[{}] * 10000],
+            "nested objects": row | {"c": [{}] * 100000},
+        }
+        assert status_of([row] * 5000) == 200
+        before_mib = status_mib(service, "VmRSS")
+        for kind, body in bodies.items():
+            assert status_of(body) == 413, kind
+            assert status_mib(service, "VmHWM") < before_mib + 16, kind
+        assert status_of([row] * 5000) == 200
+
+
 def has_unread_bytes(client: socket.socket) -> bool:
     """Whether either end of its connection has any in a queue."""
     ports = {client.getsockname()[1], client.getpeername()[1]}
@@ -325,4 +363,4 @@ def crowded_server() -> None:
 
 if __name__ == "__main__":
     cases = (small_jobs, named_limits, small_memory_high, stolen_buffer, idle_nodes, refused_node, many_clients)
-    main({case.__name__: case for case in (*cases, served_models, served_photos, crowded_server)})
+    main({case.__name__: case for case in (*cases, served_models, served_photos, served_tables, crowded_server)})

@@ -150,7 +150,8 @@ struct nn_image_options {
     void (*on_progress)(uint64_t done, uint64_t total, void *arg);
     void *arg;
 
-    /* May be NULL.  It gets the most bytes that decoding an image takes, and false refuses it. */
+    /* May be NULL.  It gets the most bytes that decoding an image takes, and false refuses it.
+     * A table asks it too, in steps that add up, for its names, cells and trees of JSON. */
     bool (*may_allocate)(size_t len, void *arg);
 };
 

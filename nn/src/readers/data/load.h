@@ -74,4 +74,15 @@ static inline int load_no_memory(const struct load *load)
     return file_no_memory(load->error, load->path);
 }
 
+enum { LOAD_NAME_BYTES = 768 }; /* of a distinct name in the indexes, beside its text */
+
+/* Asks the caller for memory that is not in proportion to the bytes of a table. */
+static inline int load_reserve(const struct load *load, size_t len)
+{
+    const struct nn_image_options *asked = &load->options->images;
+
+    return !asked->may_allocate || asked->may_allocate(len, asked->arg) ? NN_OK
+                                                                        : load_no_memory(load);
+}
+
 #endif

@@ -312,9 +312,11 @@ static int parse_text(struct frame *frame, size_t idx, struct cell cell, float *
     column->overflowed = column->values.count > NN_CLASSES_MAX;
     if (column->overflowed)
         return NN_OK;
-    const size_t code = nn_names_add(&column->values, text);
+    const size_t new_code = column->values.count, code = nn_names_add(&column->values, text);
     *out = (float)code;
-    return code == NAMES_NONE ? load_no_memory(frame->load) : NN_OK;
+    if (code == NAMES_NONE)
+        return load_no_memory(frame->load);
+    return code == new_code ? load_reserve(frame->load, LOAD_NAME_BYTES) : NN_OK;
 }
 
 /* Parses a cell of a column that is text or looks like it.  Fills `known` if that is not NULL, and
@@ -374,7 +376,12 @@ static int grow(struct frame *frame)
     assert(frame->width > 0);
 
     const size_t capacity = frame->capacity + frame->capacity / 2 + 4;
-    float *cells = realloc(frame->cells, capacity * frame->width * sizeof *cells);
+    const size_t row_len = frame->width * sizeof *frame->cells;
+    const int err = load_reserve(frame->load, (capacity - frame->capacity) * row_len);
+
+    if (err)
+        return err;
+    float *cells = realloc(frame->cells, capacity * row_len);
 
     if (!cells)
         return load_no_memory(frame->load);

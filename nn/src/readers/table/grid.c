@@ -7,7 +7,9 @@
 /* Contents in memory may come from a network, and many at once. */
 enum { CONTENTS_TEXT_MAX = 32 << 20 };
 
-static int check_size(const struct grid *grid, uint64_t len)
+enum { TEXT_COPIES = 3 }; /* without and with padding, and one while a buffer grows */
+
+static int check_size(struct grid *grid, uint64_t len)
 {
     const struct load *load = grid->load;
 
@@ -17,7 +19,12 @@ static int check_size(const struct grid *grid, uint64_t len)
     if (file_check_expansion(grid->file_len, len, load->path, NULL))
         return nn_load_fail(load, "exceeds the decompression limit when written as CSV; remove "
                                   "stray keys, or export the table as CSV");
-    return NN_OK;
+    if (len <= grid->reserved_len)
+        return NN_OK;
+    const uint64_t more_len = len + len / 4 - grid->reserved_len;
+
+    grid->reserved_len += more_len;
+    return load_reserve(load, TEXT_COPIES * (size_t)more_len);
 }
 
 static void add_quoted(struct buffer *out, const char *text)

@@ -20,6 +20,7 @@ struct grid {
     char decimal;
 
     struct buffer text, rows; /* the rows that have a cell, without padding */
+    uint64_t reserved_len;    /* of CSV text, for which load_reserve was asked */
     struct grid_row row;      /* the one being filled; number 0: none yet */
     uint64_t last_row;        /* from the reader; rows count from 1 */
     struct names header;      /* likewise */

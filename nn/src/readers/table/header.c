@@ -207,11 +207,14 @@ static bool is_header(const struct load *load, const struct record *first,
 }
 
 /* record NULL: no names.  The first `shift` columns have none either. */
-static int take_names(struct header *header, const struct record *record, size_t shift,
-                      size_t count)
+static int take_names(struct header *header, const struct load *load, const struct record *record,
+                      size_t shift, size_t count)
 {
     char name[CELL_TEXT_MAX + 24];
 
+    /* A name may also be a duplicate, and its column gets a state. */
+    if (load_reserve(load, 2 * count * LOAD_NAME_BYTES) < 0)
+        return NN_ENOMEM;
     header->present = record != NULL;
     header->has_index = record && (shift > 0 || record->cells[0].len == 0 ||
                                    nn_cell_is_in(record->cells[0], "Unnamed: 0"));
@@ -272,23 +275,23 @@ static int choose_names(struct header *header, const struct load *load, struct c
                              (load->is_matrix && load->options->csv.header == NN_HEADER_YES);
     if (nn_dialect_has_row_names(load, *csv, other)) {
         *csv = below;
-        err = take_names(header, first, 1, first->count + 1);
+        err = take_names(header, load, first, 1, first->count + 1);
     } else if (!is_declared && evidence.text == 0 && (evidence.numbers > 0 || evidence.recurs) &&
                read_comment(below, first, count, other)) {
         nn_note(load->notes, load->path,
                 "column names were taken from the comment above line %" PRIu64, first->line);
         csv->at = first->start;
         csv->line = first->line;
-        err = take_names(header, other, 0, count);
+        err = take_names(header, load, other, 0, count);
     } else if (is_header(load, first, &evidence)) {
         const size_t shift = has_row_names(below, first, other);
 
         *csv = below;
         header->numbered = evidence.sequence >= 2;
         header->could_be_data = evidence.numbers == first->used;
-        err = take_names(header, first, shift, count + shift);
+        err = take_names(header, load, first, shift, count + shift);
     } else {
-        err = take_names(header, NULL, 0, count);
+        err = take_names(header, load, NULL, 0, count);
     }
     return err ? load_no_memory(load) : NN_OK;
 }

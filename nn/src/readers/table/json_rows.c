@@ -10,6 +10,8 @@
 
 enum { OBJECT_MAX = 16 << 20, NUMBER_MAX = 32 };
 
+enum { TOKEN_BYTES = 256 }; /* in jansson's tree; an object needs the most */
+
 struct member {
     size_t column;
     const json_t *value;
@@ -20,6 +22,7 @@ struct reader {
     const char *start, *at, *end;
     struct buffer object, members; /* of the current row */
     uint64_t rows;
+    size_t tree_len;             /* the most that a row has reserved */
     size_t nested, first_nested; /* values that are lists or objects; a column */
 };
 
@@ -164,12 +167,15 @@ static int add_row(struct reader *reader, json_t *object)
     reader->members.len = 0;
     json_object_foreach(object, key, value)
     {
+        const size_t new_column = grid->header.count;
         /* pandas' name for an unnamed column; a header of empty cells would be skipped. */
         const struct member member = {nn_names_add(&grid->header, *key ? key : "Unnamed: 0"),
                                       value};
 
         if (member.column == NAMES_NONE)
             return load_no_memory(grid->load);
+        if (member.column == new_column && load_reserve(grid->load, LOAD_NAME_BYTES) < 0)
+            return NN_ENOMEM;
         if (member.column >= NN_COLUMNS_MAX)
             return refuse(reader, 0, "too many distinct keys; the limit is 1048576");
         nn_buffer_add(&reader->members, &member, sizeof member);
@@ -188,6 +194,24 @@ static int add_row(struct reader *reader, json_t *object)
     return err;
 }
 
+/* For the current row.  Only one row's tree exists at a time. */
+static int reserve_tree(struct reader *reader)
+{
+    const char *at = reader->object.bytes, *end = at + reader->object.len;
+    size_t len = 0;
+
+    if (!reader->grid->load->options->images.may_allocate)
+        return NN_OK;
+    for (; at < end; at = *at == '"' ? string_end(at, end) : at + 1)
+        len += *at == ',' || *at == ':' || *at == '{' || *at == '[' ? TOKEN_BYTES : 0;
+    if (len <= reader->tree_len)
+        return NN_OK;
+    const size_t more_len = len - reader->tree_len;
+
+    reader->tree_len = len;
+    return load_reserve(reader->grid->load, more_len);
+}
+
 static int read_row(struct reader *reader)
 {
     const size_t left = (size_t)(reader->end - reader->at);
@@ -202,6 +226,8 @@ static int read_row(struct reader *reader)
     const char *next = scan_object(reader->at, limit, copy);
     if (copy->failed)
         return load_no_memory(reader->grid->load);
+    if (reserve_tree(reader) < 0)
+        return NN_ENOMEM;
     json_t *object = json_loadb(copy->bytes, copy->len, JSON_REJECT_DUPLICATES, &syntax);
     if (!object && json_error_code(&syntax) == json_error_numeric_overflow)
         object = json_loadb(copy->bytes, copy->len,
