@@ -215,11 +215,14 @@ static uint32_t count_threads(const struct dataset_pass *pass, uint32_t limit)
 {
     if (inference_threads_max(&pass->block) == 1)
         return 1;
-    const bool is_long = pass->first == 0 && block_cost(&pass->block) > call_cost_max;
+    struct machine_limits machine = compute_machine(false);
+    const bool is_long =
+        pass->first == 0 && block_cost(&pass->block) > call_cost_max * machine.cpus;
     const bool needs_workspace =
         !pass->device && !model_memory_has_idle(compute_memory(), pass->model);
-    struct machine_limits machine = compute_machine(is_long || needs_workspace);
 
+    if (is_long || needs_workspace)
+        machine = compute_machine(true);
     if (limit > 0)
         machine.cpu_share = machine.cpu_share > 0 ? min32(machine.cpu_share, limit) : limit;
     struct fitting fitting = {.pass = pass, .machine = &machine};

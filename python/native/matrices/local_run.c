@@ -29,6 +29,7 @@ enum {
     ROUND_NS = 1000000000,     /* then other calls and processes get their share of the threads */
     SPARE_STRIPS = 2,
     HUGE_PAGE_LEN = 2 << 20,
+    LARGE_LEN = 256 << 20,
     HOLDER = 1
 };
 
@@ -221,6 +222,16 @@ bool local_run_is_short(const struct operation *operation)
     return block_cost(&operation->block) < short_cost_max && !has_io(operation);
 }
 
+/* Whether it takes so long that reading all limits again adds little. */
+static bool is_large(const struct operation *operation)
+{
+    const struct block *block = &operation->block;
+    const double operands_len =
+        (double)block_len(block, BLOCK_A) + (double)block_len(block, BLOCK_B);
+
+    return block_cost(block) > short_cost_max * first_budget.wanted || operands_len > LARGE_LEN;
+}
+
 static uint32_t worthwhile_threads(const struct block *block, uint32_t limit)
 {
     const double worthwhile = block_cost(block) / THREAD_COST_MIN;
@@ -372,7 +383,8 @@ static void *run_request(void *arg)
     const struct local_threads threads = request->threads;
     const bool is_short = local_run_is_short(operation);
     const bool is_small = is_short && worthwhile_threads(&operation->block, threads.limit) == 1;
-    const struct budget budget = is_small ? (struct budget){0} : current_budget(!is_short);
+    const struct budget budget =
+        is_small ? (struct budget){0} : current_budget(is_large(operation));
     const uint32_t count = count_threads(&operation->block, threads.limit, &budget);
     struct strip_pool *strips = has_io(operation) ? strip_pool_open(count + SPARE_STRIPS) : NULL;
     struct run run = {.operation = operation,
