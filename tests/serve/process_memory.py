@@ -6,6 +6,7 @@ A cgroup is imitated by files in a mount namespace. Nothing enforces it, so the 
 
 import contextlib
 import faulthandler
+import gc
 import os
 import re
 import resource
@@ -108,6 +109,8 @@ def ensemble() -> None:
     models = [gradwire.Model.load("model.safetensors") for _ in range(12)]
     for model in models:
         expect.assertRaises(gradwire.InputError, model.predict, x[:, :, :1])  # That loads it.
+    np.empty(31 * MIB, "u1")  # Once it has freed a block of this size, glibc keeps smaller ones.
+    before_len = status_len("RssAnon")
     expected = models[0].predict_proba(x)
     limit = status_len("VmHWM") + 110 * MIB
     set_cgroup_limit(limit)
@@ -116,6 +119,9 @@ def ensemble() -> None:
             for found in each(lambda model: model.predict_proba(x), models):
                 same(found, expected)
     assert status_len("VmHWM") < limit, (status_len("VmHWM") - limit) / MIB
+    del models, model
+    gc.collect()
+    assert status_len("RssAnon") < before_len + 15 * MIB, "the heaps of the threads keep activations"
 
 
 def models_share_a_later_cgroup_limit() -> None:

@@ -5,13 +5,14 @@
  */
 #define _GNU_SOURCE /* madvise */
 
+#include "nn/internal/inference.h"
 #include "nn/nn.h"
 
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 
-enum { ALIGNMENT = 64, HUGE_PAGE = 2 << 20 };
+enum { ALIGNMENT = 64, HUGE_PAGE = 2 << 20, PAGE_MAX = 64 << 10 };
 
 float *nn_floats(size_t count)
 {
@@ -34,5 +35,14 @@ float *nn_floats(size_t count)
 
 void nn_floats_free(float *floats)
 {
+    free(floats);
+}
+
+void nn_floats_release(float *floats, size_t count)
+{
+    const size_t bytes = count * sizeof(float);
+
+    if (floats != NULL && bytes >= HUGE_PAGE) /* only those start at a page */
+        madvise(floats, bytes / PAGE_MAX * PAGE_MAX, MADV_DONTNEED);
     free(floats);
 }

@@ -6,6 +6,7 @@
 #include "arena.h"
 #include "kernels/kernels.h"
 #include "kernels/tiles.h"
+#include "nn/internal/inference.h"
 #include "ops/dense.h"
 #include "ops/loss.h"
 #include "ops/split.h"
@@ -105,7 +106,7 @@ void nn_scratch_free(struct nn_scratch *scratch)
 {
     if (scratch == NULL)
         return;
-    nn_floats_free(scratch->arena);
+    nn_floats_release(scratch->arena, scratch->infers_only ? scratch->layout.floats : 0);
     nn_floats_free(scratch->outputs);
     nn_floats_free(scratch->slices.x);
     free(scratch);

@@ -28,6 +28,10 @@ int nn_inference_scratch_open(struct nn_inference_scratch **out, const struct nn
                               const struct nn_pool_config *threads);
 void nn_inference_scratch_free(struct nn_inference_scratch *scratch);
 
+/* nn_floats_free, but the pages of the first `count` floats also go back to the system.  malloc
+ * would keep them in the arena of the thread that allocated them, where no budget can use them. */
+void nn_floats_release(float *floats, size_t count);
+
 /* The most that a scratch for so many threads takes.  SIZE_MAX: there is no memory to find out. */
 size_t nn_inference_scratch_bytes(const struct nn_model *model, size_t threads);
 

@@ -28,6 +28,7 @@ struct nn_inference_scratch {
     size_t slice;    /* samples that one thread should take at once */
     size_t capacity; /* samples that the arena holds */
     float *arena, *scratch;
+    size_t arena_floats, scratch_floats;
     struct nn_pool pool; /* without threads if config.run is NULL */
     struct infer_batches batches;
 };
@@ -136,10 +137,10 @@ size_t nn_inference_scratch_bytes(const struct nn_model *model, size_t threads)
 static int allocate(struct nn_inference_scratch *scratch, const struct infer_plan *plan,
                     size_t threads)
 {
-    const size_t floats = lay_out(scratch, plan, threads);
-
-    scratch->arena = nn_floats(scratch->capacity * plan->sample_floats);
-    scratch->scratch = nn_floats(floats);
+    scratch->scratch_floats = lay_out(scratch, plan, threads);
+    scratch->arena_floats = scratch->capacity * plan->sample_floats;
+    scratch->arena = nn_floats(scratch->arena_floats);
+    scratch->scratch = nn_floats(scratch->scratch_floats);
     /* Between loops, the caller borrows the first thread's workspace. */
     scratch->pool.workspaces = nn_floats(threads * scratch->pool.workspace_size);
     return scratch->arena && scratch->scratch && scratch->pool.workspaces ? 0 : NN_ENOMEM;
@@ -175,8 +176,8 @@ void nn_inference_scratch_free(struct nn_inference_scratch *scratch)
     if (scratch == NULL)
         return;
     infer_batches_close(&scratch->batches);
-    nn_floats_free(scratch->arena);
-    nn_floats_free(scratch->scratch);
+    nn_floats_release(scratch->arena, scratch->arena_floats);
+    nn_floats_release(scratch->scratch, scratch->scratch_floats);
     nn_floats_free(scratch->pool.workspaces);
     free(scratch);
 }
