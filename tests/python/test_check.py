@@ -117,7 +117,7 @@ after_import("gradwire.torch.split", lose_gradients)
 sys.path.append(str(Path(__file__).resolve().parents[1] / "e2e"))
 import manual  # noqa: E402
 
-PLAIN, ON_ONE_DEVICE = manual.commands("troubleshooting#check-a-gpu")
+PLAIN, _, ON_ONE_DEVICE = manual.commands("troubleshooting#check-a-gpu")
 
 
 class Case(unittest.TestCase):
