@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 
 /* Prints the instruction set that each library chooses on this CPU, for cpu_vendors.py. */
+#include "rdt/core/crypto/gcm.h"
+#include "rdt/core/crypto/psk.h"
 #include "rdt/core/wire/frame.h"
 
 #include <blocks/screen.h>
@@ -17,6 +19,17 @@ WIDELY_VECTORISED static void cloned_function(const char *isa)
     printf("nn=%s\n", isa);
 }
 
+/* The library for AES chooses its own code, and runs some of it at once. */
+static void open_key(void)
+{
+    static _Alignas(64) uint8_t memory[GCM_BYTES];
+    const struct keyed secret = {.key = {1}};
+    struct psk psk;
+
+    psk_open(&psk, secret.key, &secret, false, memory);
+    psk_close(&psk);
+}
+
 int main(void)
 {
     struct frame_key key;
@@ -26,6 +39,7 @@ int main(void)
         fprintf(stderr, "%s\n", error.text);
         return 1;
     }
+    open_key();
     frame_key_init_public(&key);
     cloned_function(nn_isa());
     printf("blas=%s\nrdt=%u\n", nn_blas_kernel(), (unsigned)key.instruction_set);

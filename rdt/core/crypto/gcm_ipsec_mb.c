@@ -7,6 +7,8 @@
  */
 #include "gcm.h"
 
+#include "../util/cpu.h"
+
 #include <dlfcn.h>
 #include <intel-ipsec-mb.h>
 #include <sodium.h>
@@ -55,9 +57,11 @@ static bool load(struct library *out)
            sizeof(struct gcm_key_data) <= AEAD_SCHEDULE && out->manager_bytes() <= GCM_BYTES;
 }
 
+/* The library chooses its code by the CPU's feature bits alone, so it would use disabled registers.
+ */
 __attribute__((constructor(101))) static void load_at_start(void)
 {
-    is_loaded = load(&library);
+    is_loaded = !cpu_has_disabled_registers() && load(&library);
 }
 
 struct gcm *gcm_open(void *memory)

@@ -7,6 +7,8 @@
  * has code for more than the base set.
  */
 
+#include <stdbool.h>
+
 enum instruction_set {
     SET_BASE,
     SET_AVX2,
@@ -14,5 +16,8 @@ enum instruction_set {
 };
 
 enum instruction_set cpu_best_set(void);
+
+/* Whether the CPU reports AVX or AVX-512, although the operating system has not enabled it. */
+bool cpu_has_disabled_registers(void);
 
 #endif
