@@ -30,12 +30,13 @@ With a key, data is encrypted and authenticated. The first of these applies:
 *--key-file*, *--plain*, and the environment variable *RDT_KEY*, which holds what
 a key file would. Without any of them:
 
-- A listener beyond loopback makes a key for its one connection, and prints the
-  command for the other side, also with *--quiet*. That command passes the key in
-  *RDT_KEY*, which other users cannot see. If the listener has several addresses,
-  you may have to replace the one in the command.
-- Connecting beyond loopback is refused.
-- On loopback there is no key, and every user of the machine can connect.
+- A listener makes a key for its one connection, and prints the command for the
+  other side, also with *--quiet*. That command passes the key in *RDT_KEY*,
+  which other users cannot see. If the listener has several addresses, you may
+  have to replace the one in the command.
+- Connecting is refused.
+
+This holds on loopback too, which every user of the machine can reach.
 
 The command is printed only if standard error is a terminal, or a file that no
 other user can read. Otherwise the listener names a private file in _/proc_ that

@@ -23,7 +23,7 @@ static const char usage[] =
     "       rdt-cat [OPTION]... --listen [HOST]:PORT\n"
     "       rdt-cat --keygen FILE\n"
     "Copies standard input to the peer, and the peer's data to standard output.\n"
-    "Beyond loopback, --listen makes a key and prints the command for the other side,\n"
+    "--listen makes a key and prints the command for the other side,\n"
     "which has the key in the environment variable " INVITE_VARIABLE ".\n"
     "\n"
     "Options:\n"
@@ -138,16 +138,6 @@ static struct options parse(int argc, char **argv)
     return o;
 }
 
-/* An address that is invalid is left to the library to explain. */
-static bool is_beyond_loopback(const struct options *o)
-{
-    struct rdt_addr addr;
-
-    if (!o->listen && o->address[0] == ':')
-        return false;
-    return rdt_resolve(&addr, 1, o->address, NULL, 0) > 0 && !rdt_addr_is_loopback(&addr);
-}
-
 /* Fills in `key` if the source is KEY_VARIABLE or KEY_NEW. */
 static enum key_source find_key(const struct options *o, uint8_t key[RDT_KEY_BYTES])
 {
@@ -166,11 +156,9 @@ static enum key_source find_key(const struct options *o, uint8_t key[RDT_KEY_BYT
                 strlen(secret), RDT_SECRET_MIN, RDT_SECRET_MAX, rdt_strerror(err));
         exit(EXIT_USAGE);
     }
-    if (!is_beyond_loopback(o))
-        return KEY_NONE;
     if (!o->listen) {
         fprintf(stderr,
-                "rdt-cat: %s is not on loopback, so it needs a key; run the command that the "
+                "rdt-cat: a connection to %s needs a key; run the command that the "
                 "listener printed, or give both sides --key-file or --plain\n",
                 o->address);
         exit(EXIT_USAGE);

@@ -86,7 +86,7 @@ def copy(lan, machine, listen, *options):
 
 
 def rdt_cat(lan, machine):
-    copy(lan, machine, "localhost:700")
+    copy(lan, machine, "localhost:700", "--plain")
     copy(lan, machine, ":700", "--plain")
 
 

@@ -36,12 +36,12 @@ def two_machines():
         yield machines
 
 
-def listen(server, log_mode, *options):
+def listen(server, log_mode, *options, address=":700"):
     log = server.place.path / "log"
     log.unlink(missing_ok=True)
     log.touch()
     log.chmod(log_mode)
-    process = server.start("sh", "-c", 'exec "$@" 2>>log', "sh", CAT, "--listen", ":700", *options)
+    process = server.start("sh", "-c", 'exec "$@" 2>>log', "sh", CAT, "--listen", address, *options)
     process.log = log
     return process
 
@@ -75,6 +75,13 @@ def cat():
         listener = listen(server, 0o600, "--plain")
         refused(client.start(CAT, ADDRESS, RDT_KEY=first[2]), 3, "listening side has none")
         send(client, listener, f"rdt-cat --plain {ADDRESS}")
+
+        loopback = "127.0.0.1:700"
+        listener = listen(server, 0o600, address=loopback)
+        command = wait_for(listener, f"on the other side, run: ({COMMAND})\n")[1]
+        refused(server.start(CAT, loopback), 2, "run the command that the listener printed")
+        refused(server.start(CAT, loopback, "--plain"), 3, "requires a key")
+        send(server, listener, command)
 
 
 def blocking_calls():

@@ -16,7 +16,7 @@ import unittest
 from subprocess import DEVNULL, PIPE
 
 BUILD = pathlib.Path(sys.argv.pop(1)).resolve()
-CAT = [BUILD / "bin/rdt-cat", "--timeout", "30"]
+CAT = [BUILD / "bin/rdt-cat", "--plain", "--timeout", "30"]
 LISTEN = [*CAT, "--listen", "127.0.0.1:0"]
 
 
@@ -108,8 +108,8 @@ class Programs(unittest.TestCase):
 
     def test_by_default_a_killed_peer_is_lost_and_a_paused_one_is_not(self):
         def connect():
-            server, address = self.listen(CAT[0], "--listen", "127.0.0.1:0")
-            client = self.start(CAT[0], address, stdin=PIPE)
+            server, address = self.listen(CAT[0], "--plain", "--listen", "127.0.0.1:0")
+            client = self.start(CAT[0], "--plain", address, stdin=PIPE)
             os.write(client.stdin.fileno(), b"x")
             self.assertEqual(server.stdout.read(1), b"x")
             return server, client
