@@ -19,6 +19,8 @@ int rdt_secret_read(uint8_t secret[RDT_SECRET_MAX], const char *path,
         char *why, size_t why_cap);
 int rdt_key_derive(uint8_t key[RDT_KEY_BYTES], const void *secret,
         size_t len);
+int rdt_set_key(struct rdt_endpoint *ep,
+        const uint8_t key[RDT_KEY_BYTES]);
 bool rdt_next_rejection(struct rdt_endpoint *ep,
         struct rdt_rejection *out);
 const char *rdt_key_problem(enum rdt_closed reason);
@@ -55,6 +57,10 @@ forged, so never react by dropping the key. On the listening side,
 16 such attempts. *rdt_key_problem*() explains these reasons, and returns NULL
 for others.
 
+*rdt_set_key*() replaces the key of an endpoint that has one. Handshakes that
+this side has begun start again with the new key. Open connections continue, but
+a peer that restarts with the earlier key can no longer reset them.
+
 *rdt_cipher_name*() names the _cipher_ from *rdt_conn_stats*(3): ChaCha20-Poly1305
 if a CPU lacks AES instructions or a side sets _no_aes_, AES-256-GCM if a side
 has only libsodium, and otherwise AES-128-GCM.
@@ -63,7 +69,8 @@ has only libsodium, and otherwise AES-128-GCM.
 
 0, or the length from *rdt_secret_read*(). On failure *RDT_ESYS*, *RDT_ENOMEM*,
 or *RDT_EINVAL* for a wrong length or a refused mode, with a
-message in _why_ unless that is NULL.
+message in _why_ unless that is NULL. *rdt_set_key*() fails with *RDT_EINVAL* if
+the endpoint has no key, or if _key_ is all zeros.
 
 # SEE ALSO
 

@@ -237,6 +237,31 @@ START_TEST(encryption__both_sides_learn_what_is_wrong_with_the_key)
 }
 END_TEST
 
+START_TEST(encryption__a_new_key_applies_to_a_begun_handshake_and_spares_open_connections)
+{
+    static const uint8_t zeros[RDT_KEY_BYTES];
+    struct rdt_rejection rejection;
+
+    prepare(other_key, key);
+    dial(0);
+    ck_assert_int_eq(rdt_set_key(client->ep, zeros), RDT_EINVAL);
+    ck_assert_int_eq(rdt_set_key(client->ep, key), 0);
+    town_run(town, TOWN_MS(100));
+    ck_assert(!rdt_next_rejection(server->ep, &rejection));
+    ck_assert_int_eq(rdt_set_key(server->ep, other_key), 0);
+    exchange();
+    town_connect(town, CLIENT, SERVER);
+    town_run(town, TOWN_MS(600));
+    ck_assert_int_eq(client->reason, RDT_CLOSED_KEY_MISMATCH);
+    town_free(town);
+
+    prepare(NULL, NULL);
+    dial(0);
+    ck_assert_int_eq(rdt_set_key(client->ep, key), RDT_EINVAL);
+    town_free(town);
+}
+END_TEST
+
 /* Altered and truncated copies overtake each packet; none may change the connection. */
 static bool alter(struct town *unused, const struct letter *letter)
 {
@@ -617,6 +642,7 @@ int main(int argc, char **argv)
         encryption__both_sides_take_the_fastest_common_cipher,
         encryption__a_packet_is_the_same_for_every_library,
         encryption__both_sides_learn_what_is_wrong_with_the_key,
+        encryption__a_new_key_applies_to_a_begun_handshake_and_spares_open_connections,
         encryption__altered_packets_of_every_type_change_nothing,
         encryption__an_altered_init_starts_nothing,
         encryption__a_plain_accept_is_no_downgrade,

@@ -16,7 +16,6 @@ void psk_open(struct psk *psk, const uint8_t key[RDT_KEY_BYTES], const struct ke
               bool no_aes, void *memory)
 {
     const bool may_use_aes = sodium_init() >= 0 && !no_aes;
-    struct keyed root;
 
     psk->gcm = may_use_aes ? gcm_open(memory) : NULL;
     if (psk->gcm)
@@ -25,12 +24,19 @@ void psk_open(struct psk *psk, const uint8_t key[RDT_KEY_BYTES], const struct ke
         psk->cipher = RDT_CIPHER_AES256_GCM;
     else
         psk->cipher = RDT_CIPHER_CHACHA20_POLY1305;
+    derive(&psk->generator, entropy, "rdt ephemeral");
+    psk_set_key(psk, key);
+}
+
+void psk_set_key(struct psk *psk, const uint8_t key[RDT_KEY_BYTES])
+{
+    struct keyed root;
+
     memcpy(root.key, key, sizeof root.key);
     derive(&psk->noise, &root, "rdt noise");
     derive(&psk->init_mac, &root, "rdt init mac");
     derive(&psk->accept_mac, &root, "rdt accept mac");
     derive(&psk->reset_mac, &root, "rdt reset mac");
-    derive(&psk->generator, entropy, "rdt ephemeral");
     rdt_wipe(&root, sizeof root);
 }
 

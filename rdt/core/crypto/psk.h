@@ -19,6 +19,8 @@ struct psk {
 void psk_open(struct psk *psk, const uint8_t key[RDT_KEY_BYTES], const struct keyed *entropy,
               bool no_aes, void *memory);
 
+void psk_set_key(struct psk *psk, const uint8_t key[RDT_KEY_BYTES]);
+
 /* Erases the secrets.  Also takes a zeroed struct. */
 void psk_close(struct psk *psk);
 

@@ -163,6 +163,22 @@ void rdt_set_listen(struct rdt_endpoint *ep, bool listen)
     ep->env.config.listen = listen;
 }
 
+int rdt_set_key(struct rdt_endpoint *ep, const uint8_t key[RDT_KEY_BYTES])
+{
+    static const uint8_t zeros[RDT_KEY_BYTES];
+
+    if (!psk_is_set(&ep->env.psk) || keyed_equal(key, zeros, sizeof zeros))
+        return RDT_EINVAL;
+    psk_set_key(&ep->env.psk, key);
+    for (struct conn *c = ep->conns; c < ep->conns + ep->touched; c++) {
+        if (c->state != CONN_CONNECTING)
+            continue;
+        conn_on_new_key(c);
+        endpoint_settle(ep, c);
+    }
+    return 0;
+}
+
 int rdt_send(struct rdt_endpoint *ep, struct rdt_conn conn, const struct rdt_message *message,
              uint64_t now_ns)
 {

@@ -46,8 +46,8 @@ enum {
 };
 
 /* The version of these headers.  The number is major * 10000 + minor * 100 + patch. */
-#define RDT_VERSION        "0.8.0"
-#define RDT_VERSION_NUMBER 800
+#define RDT_VERSION        "0.9.0"
+#define RDT_VERSION_NUMBER 900
 
 /* The version of the library in use. */
 RDT_API const char *rdt_version(void);
@@ -439,6 +439,10 @@ RDT_API void *rdt_user(const struct rdt_endpoint *ep, struct rdt_conn conn);
 
 /* Changes rdt_config.listen.  Existing connections are not affected. */
 RDT_API void rdt_set_listen(struct rdt_endpoint *ep, bool listen);
+
+/* Replaces rdt_config.key.  Handshakes that this side has begun start again with the new key, and
+ * open connections continue.  RDT_EINVAL if the endpoint has no key, or `key` is all zeros. */
+RDT_API int rdt_set_key(struct rdt_endpoint *ep, const uint8_t key[RDT_KEY_BYTES]);
 
 /* ---------- messages ---------- */
 
