@@ -185,7 +185,7 @@ DOORS = {
     "liburing.h":  ("rdt/uring/", "tools/bench/transport/peer_uring.c", "tests/"),
     "xxhash.h":    ("rdt/core/wire/frame.c", "nn/src/base/hash.c", "nn/src/readers/io/file_hash.c", "tests/"),
     "sodium.h":    ("rdt/core/util/keyed.c", "rdt/core/crypto/", "cluster/proto/token.c", "cluster/access/job_key.c",
-                    "cluster/secagg/secret.c", "lib/src/access.c", "tests/"),
+                    "cluster/secagg/secret.c", "tests/"),
     "intel-ipsec-mb.h": ("rdt/core/crypto/gcm_ipsec_mb.c", "rdt/cmake/"),
     "openssl/evp.h": ("rdt/core/crypto/gcm_libcrypto.c",),
     "openssl/crypto.h": ("rdt/core/crypto/gcm_libcrypto.c",),

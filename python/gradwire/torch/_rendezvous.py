@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Exchanges the ranks' addresses through PyTorch's Store, and agrees on their key.
+"""Exchanges the ranks' addresses through PyTorch's Store. Anyone may reach a Store, so it never carries a key.
 
 A store can hold the keys of an earlier group of the same name, after a restart or a second init_process_group.
 So addresses are only ever read from keys that contain a random value which the reader has just chosen.
@@ -14,13 +14,11 @@ from typing import NamedTuple
 
 from torch import distributed as dist
 
-from .._access import KeyPair
 from .._binding import ALL_LISTENING, TIME_ONLY_WAITS
 from .._communicator import Communicator
 from .._launcher import loopback_identity
 from .._waiting import slices
 from ..errors import Error, PeerError, Timeout
-from ._group_key import GROUP_KEY
 
 _POLL_S = 0.01
 _READ_S = 10.0
@@ -28,11 +26,12 @@ _FAILED = "failed: "  # in place of an address
 _SESSION = "gradwire/session"
 _NETWORK_VARIABLES = ("GRADWIRE_BIND", "GRADWIRE_ADVERTISE", "GLOO_SOCKET_IFNAME")
 
+key_file: str | None = None  # Split sets it while its default group is open.
+
 
 class _Introduction(NamedTuple):
     store_address: str
     machine: str
-    public_key: str  # empty if this rank takes no key from the store
 
 
 def _wait_until_read(store: dist.Store, replies: list[str]) -> None:
@@ -125,19 +124,12 @@ def _find_route(own: str, everyone: list[str]) -> str | None:
 
 def connect(store: dist.Store, rank: int, size: int, timeout: float) -> Communicator:
     """Forms the group. If one rank cannot open its socket, all of them raise."""
-    server = _tcp_store(store)
-    pair = KeyPair() if GROUP_KEY.may_use_store(server) else None
-    own = _Introduction(_store_address(server), loopback_identity(), pair.public.hex() if pair else "")
+    own = _Introduction(_store_address(_tcp_store(store)), loopback_identity())
     everyone = [_Introduction(*json.loads(text)) for text in exchange(store, rank, size, json.dumps(own), timeout)]
     route_to = _find_route(own.store_address, [other.store_address for other in everyone])
     is_local = all(other.machine == own.machine for other in everyone)
     bind = "127.0.0.1:0" if is_local and not any(map(os.environ.get, _NETWORK_VARIABLES)) else None
-    sealed = None
-    if pair and all(other.public_key for other in everyone):
-        offer = GROUP_KEY.seal([other.public_key for other in everyone]) if rank == 0 else []
-        sealed = json.loads(exchange(store, rank, size, json.dumps(offer), timeout)[0])[rank]
     try:
-        key_file = GROUP_KEY.adopt(pair, sealed) if pair and sealed else GROUP_KEY.file
         communicator = Communicator(rank, size, route_to=route_to, bind=bind, timeout=timeout, key_file=key_file,
                                     interfaces=os.environ.get("GLOO_SOCKET_IFNAME"),
                                     flags=ALL_LISTENING | TIME_ONLY_WAITS)

@@ -12,7 +12,7 @@ from typing import Any
 from torch import distributed as dist
 
 from ...errors import Error, PeerError
-from .._group_key import GROUP_KEY
+from .. import _rendezvous
 from ._group import Group
 
 _MEET, _WAIT = timedelta(seconds=60), timedelta(days=1)  # all ranks are present; one may later download a model
@@ -71,7 +71,7 @@ def _open_store(group: Group, address: str | None, is_local: bool) -> dist.Store
 def open_default_group(group: Group, address: str | None, key_file: bytes | None, *, is_local: bool) -> None:
     """All ranks call it. The backend takes its settings from the environment."""
     variables = {"GRADWIRE_DEAD_MS": os.environ.get("GRADWIRE_DEAD_MS", _DEAD_MS)}
-    GROUP_KEY.is_settled, GROUP_KEY.file = True, None if key_file is None else os.fsdecode(key_file)
+    _rendezvous.key_file = None if key_file is None else os.fsdecode(key_file)
     try:
         store = _open_store(group, address, is_local)
         with _environment(variables):
@@ -84,7 +84,7 @@ def open_default_group(group: Group, address: str | None, key_file: bytes | None
 
 
 def close_default_group(*, is_whole: bool) -> None:
-    GROUP_KEY.is_settled, GROUP_KEY.file = False, None
+    _rendezvous.key_file = None
     if not dist.is_initialized():  # the script has destroyed it
         return
     if not is_whole:
