@@ -64,7 +64,7 @@ add_library(cluster STATIC
   proto/strategy.c
   proto/training.c
   runtime/background.c runtime/host.c
-  runtime/impair.c
+  runtime/impair.c runtime/key_search.c
   runtime/interfaces.c
   util/json_text.c
   util/json_writer.c

@@ -86,7 +86,8 @@ static const char help_text[] =
     "  --launched         use the key of a launcher's ranks; launch sets this\n"
     "  --wait SECONDS     exit after this long without a coordinator (default: never)\n"
     "  --stay             when a job ends, fails or refuses this node, wait for the\n"
-    "                     next one instead of exiting\n"
+    "                     next one instead of exiting.  A ticket opens no other run,\n"
+    "                     so use a key file or the coordinator's home directory\n"
     "  --tcp              use TCP while UDP does not reach the coordinator, which\n"
     "                     needs --tcp too\n"
     "  --impair SPEC      simulate a bad network link, e.g. loss=5%,delay=2ms\n"
@@ -394,6 +395,7 @@ static int configure(struct node_args *args, struct node_config *node, struct ho
     if (!args->bind && !args->tcp && !args->ticket[0])
         host->bind = args->joining.bind;
     host->key = job_key_bytes(&args->joining.key);
+    host->key_finder = args->joining.key_finder;
     if (args->ticket[0] && !invited_watch(&host->bind, &node->worker.tunnel, why, WHY_MAX))
         return WORKER_NOT_STARTED;
     const bool has_alternatives = node->worker.peers_count > 1 || node->worker.tunnel.port != 0;
@@ -418,28 +420,9 @@ static int configure(struct node_args *args, struct node_config *node, struct ho
 
 /* The host's callbacks get only the worker. */
 static struct operand_disk *disk;
-static const struct joining *joined;
-static char **own_argv;
-
-/* One of this user's jobs with a key of its own may have started since the node has looked. */
-static void restart_for_new_key(void)
-{
-    struct joining now = *joined;
-    struct worker_config unused = {.peers_count = 0};
-    char why[WHY_MAX];
-
-    if (joined->key.source == JOB_KEY_DERIVED && joining_read(&now, &unused, why, sizeof why) &&
-        now.has_found_job && memcmp(now.key.bytes, joined->key.bytes, RDT_KEY_BYTES) != 0) {
-        process_allow_restart(own_argv);
-        process_restart();
-    }
-    rdt_wipe(&now, sizeof now);
-}
 
 static void step(void *worker, const struct input *input, uint64_t now_ns, struct actions *out)
 {
-    if (input->kind == IN_CLOSED && input->reason == RDT_CLOSED_KEY_MISMATCH)
-        restart_for_new_key();
     disk_threads_clear_news(disk);
     worker_step(worker, input, now_ns, out);
 }
@@ -591,8 +574,6 @@ int main(int argc, char **argv)
         puts("gradwire-node " GRADWIRE_VERSION);
         return 0;
     }
-    joined = &args.joining;
-    own_argv = argv;
     code = set_up_process(&args, argv, why);
     const pid_t parent = getppid();
 

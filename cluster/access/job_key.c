@@ -149,7 +149,17 @@ bool job_key_derive(struct job_key *key, const char *purpose, char *why, size_t 
     return true;
 }
 
-/* mpirun draws it for each job.  Without mpirun, MPI_Init makes it from the job's number. */
+bool job_key_of_run(struct job_key *key, uint64_t number, bool is_federated, char *why, size_t cap)
+{
+    char purpose[PURPOSE_MAX];
+
+    text_format(purpose, sizeof purpose, "%s %016" PRIx64, is_federated ? "federated" : "run",
+                number);
+    return job_key_derive(key, purpose, why, cap);
+}
+
+/* The mpirun of Open MPI 4 draws it for each job, and that of Open MPI 5 does so only on Omni-Path.
+ * Without mpirun, MPI_Init makes it from the job's number. */
 static const char *mpi_secret(void)
 {
     return variable("OMPI_COMM_WORLD_RANK") ? variable("OMPI_MCA_orte_precondition_transports")
@@ -165,17 +175,12 @@ bool job_key_of_ranks(struct job_key *key, uint32_t port, char *why, size_t cap)
     if (key->source != JOB_KEY_UNDECIDED)
         return true;
     key->is_of_ranks = true;
-    text_format(purpose, sizeof purpose, "ranks %" PRIu32, port);
+    text_format(purpose, sizeof purpose, "launched %" PRIu32, port);
     if (!drawn)
         return job_key_derive(key, purpose, why, cap);
     crypto_generichash(secret, sizeof secret, (const uint8_t *)drawn, strlen(drawn), NULL, 0);
     expand(key, secret, purpose);
     return true;
-}
-
-bool job_key_has_mpi_secret(void)
-{
-    return mpi_secret() != NULL;
 }
 
 const uint8_t *job_key_bytes(const struct job_key *key)
@@ -196,6 +201,10 @@ void job_key_advise(const struct job_key *key, char *out, size_t cap)
         key_directory_path(KEY_DIRECTORY_SECRET, path, out, cap);
         text_format(out, cap, "copy %s from rank 0 to all machines, or set " JOB_KEY_FILE_VARIABLE,
                     path);
+    } else if (key->source == JOB_KEY_TICKET) {
+        text_format(out, cap,
+                    "a ticket opens only the run that printed it, so ask for the new one, or for a "
+                    "key file");
     } else {
         text_format(out, cap,
                     "join with the ticket (gw1...) or the key file that the job has printed");

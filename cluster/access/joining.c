@@ -54,12 +54,26 @@ static bool read_ticket(struct joining *joining, struct worker_config *config, c
     return take_addresses(config, &ticket, why, cap);
 }
 
+static bool find_key(uint8_t key[RDT_KEY_BYTES], const char *folder, const char *address)
+{
+    struct ticket ticket;
+
+    if (!ticket_file_find(&ticket, folder, address))
+        return false;
+    memcpy(key, ticket.key, sizeof ticket.key);
+    rdt_wipe(ticket.key, sizeof ticket.key);
+    return true;
+}
+
+static_assert(KEY_FOLDER_MAX == PATH_MAX, "the folder of the ticket files fits");
+static const struct key_finder own_jobs = {ticket_file_folder, find_key, ticket_file_next_key};
+
 static bool read_addresses(struct joining *joining, struct worker_config *config, char *why,
                            size_t cap)
 {
     struct job_key *key = &joining->key;
     const char *rest = joining->coordinator;
-    char first[LOOKUP_TEXT_MAX];
+    char first[LOOKUP_TEXT_MAX], folder[PATH_MAX];
     struct ticket ticket;
 
     if (!worker_config_set_coordinator(config, joining->coordinator, why, cap) ||
@@ -70,10 +84,13 @@ static bool read_addresses(struct joining *joining, struct worker_config *config
 
     if (joining->is_launched)
         return job_key_of_ranks(key, port, why, cap);
-    joining->has_found_job = key->source == JOB_KEY_UNDECIDED && ticket_file_find(&ticket, first);
-    if (joining->has_found_job)
+    if (key->source != JOB_KEY_UNDECIDED)
+        return true;
+    joining->key_finder = &own_jobs;
+    if (ticket_file_folder(folder) && ticket_file_find(&ticket, folder, first))
         take_key(joining, &ticket, JOB_KEY_DERIVED);
-    return job_key_derive(key, JOB_KEY_CLUSTER, why, cap);
+    /* No job has this key.  It serves until one starts at that address. */
+    return job_key_derive(key, "waiting", why, cap);
 }
 
 bool joining_read(struct joining *joining, struct worker_config *config, char *why, size_t cap)

@@ -6,6 +6,7 @@
 
 #include <cluster/access/job_key.h>
 #include <cluster/member/config.h>
+#include <cluster/runtime/key_search.h>
 
 struct joining {
     const char *coordinator; /* a ticket, or addresses as for worker_config_set_coordinator */
@@ -15,7 +16,7 @@ struct joining {
 
     /* Results: */
     struct job_key key;
-    bool has_found_job;   /* the key is from the ticket file of one of this user's jobs */
+    const struct key_finder *key_finder; /* for host_config; NULL if the key is certain */
     struct rdt_addr bind; /* loopback if the job's ticket shows that it is local; otherwise any */
 };
 

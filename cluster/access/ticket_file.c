@@ -59,21 +59,37 @@ void ticket_file_close(struct ticket_file *file)
     file->stream = NULL;
 }
 
-static bool read_if_locked(int folder, const char *name, struct ticket *out)
+bool ticket_file_folder(char out[PATH_MAX])
 {
-    const int fd = openat(folder, name, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    char why[PATH_MAX];
+
+    return key_directory_path(FOLDER, out, why, sizeof why);
+}
+
+static bool read_file(DIR *folder, const char *name, struct ticket *out, bool *is_locked)
+{
+    const int fd = openat(dirfd(folder), name, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     char word[TICKET_WORD_MAX + 1] = "";
     struct flock holder = far_byte;
 
     if (fd < 0)
         return false;
-    const bool is_live = fcntl(fd, F_OFD_GETLK, &holder) < 0 || holder.l_type != F_UNLCK;
-    const bool is_read =
-        is_live && read(fd, word, TICKET_WORD_MAX) > 0 && !ticket_decode(out, word);
+    *is_locked = fcntl(fd, F_OFD_GETLK, &holder) < 0 || holder.l_type != F_UNLCK;
+    const bool is_read = read(fd, word, TICKET_WORD_MAX) > 0 && !ticket_decode(out, word);
 
     close(fd);
     rdt_wipe(word, sizeof word);
     return is_read;
+}
+
+static bool is_of_this_machine(const char *name)
+{
+    struct utsname system = {.nodename = ""};
+
+    uname(&system);
+    const size_t len = strlen(system.nodename);
+
+    return strncmp(name, system.nodename, len) == 0 && name + len == strrchr(name, '-');
 }
 
 /* `name` is that of the ticket's file. */
@@ -93,30 +109,72 @@ static bool leads_to(const struct ticket *ticket, const char *name, const char *
     return strncmp(name, host, len) == 0 && (name[len] == '.' || name + len == strrchr(name, '-'));
 }
 
-bool ticket_file_find(struct ticket *out, const char *address)
+/* How well a file fits an address with the same port.  The later values are better. */
+enum fit { FIT_NONE, FIT_PORT, FIT_WITHOUT_LOCK, FIT_CERTAIN };
+
+static enum fit fit_of(const struct ticket *ticket, const char *name, bool is_locked,
+                       const char *address)
+{
+    if (!leads_to(ticket, name, address)) {
+        /* The address may have a name that the ticket's machine does not know. */
+        const bool is_local = ticket_is_local(ticket, &(struct rdt_addr){.port = 0});
+
+        return is_locked && !is_local ? FIT_PORT : FIT_NONE;
+    }
+    if (is_locked)
+        return FIT_CERTAIN;
+    /* Some shared file systems show a lock only on the machine that holds it. */
+    return is_of_this_machine(name) ? FIT_NONE : FIT_WITHOUT_LOCK;
+}
+
+bool ticket_file_find(struct ticket *out, const char *folder, const char *address)
 {
     const char *port = strrchr(address, ':') + 1;
-    char path[PATH_MAX], why[PATH_MAX];
-    DIR *folder = key_directory_path(FOLDER, path, why, sizeof why) ? opendir(path) : NULL;
-    bool is_found = false, is_certain = false;
+    DIR *files = opendir(folder);
+    enum fit best = FIT_NONE;
     struct ticket ticket;
+    bool is_locked;
 
-    if (!folder)
+    if (!files)
         return false;
-    for (const struct dirent *entry; !is_certain && (entry = readdir(folder));) {
+    for (const struct dirent *entry; (entry = readdir(files));) {
         const char *dash = strrchr(entry->d_name, '-');
 
         if (!dash || strcmp(dash + 1, port) != 0 ||
-            !read_if_locked(dirfd(folder), entry->d_name, &ticket))
+            !read_file(files, entry->d_name, &ticket, &is_locked))
             continue;
-        is_certain = leads_to(&ticket, entry->d_name, address);
-        /* The address may have a name that the ticket's machine does not know. */
-        if (is_certain || !ticket_is_local(&ticket, &(struct rdt_addr){.port = 0})) {
+        const enum fit fit = fit_of(&ticket, entry->d_name, is_locked, address);
+
+        if (fit > best) {
             *out = ticket;
-            is_found = true;
+            best = fit;
         }
     }
-    closedir(folder);
+    closedir(files);
     rdt_wipe(&ticket, sizeof ticket);
+    return best != FIT_NONE;
+}
+
+bool ticket_file_next_key(uint8_t key[RDT_KEY_BYTES], const char *folder)
+{
+    DIR *files = opendir(folder);
+    uint8_t previous[RDT_KEY_BYTES];
+    bool is_found = false, is_locked;
+    struct ticket ticket;
+
+    if (!files)
+        return false;
+    memcpy(previous, key, sizeof previous);
+    for (const struct dirent *entry; (entry = readdir(files));) {
+        if (!read_file(files, entry->d_name, &ticket, &is_locked) || !is_locked ||
+            memcmp(ticket.key, previous, sizeof previous) <= 0)
+            continue;
+        if (!is_found || memcmp(ticket.key, key, RDT_KEY_BYTES) < 0)
+            memcpy(key, ticket.key, RDT_KEY_BYTES);
+        is_found = true;
+    }
+    closedir(files);
+    rdt_wipe(&ticket, sizeof ticket);
+    rdt_wipe(previous, sizeof previous);
     return is_found;
 }

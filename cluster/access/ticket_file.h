@@ -26,8 +26,15 @@ bool ticket_file_open(struct ticket_file *file, const char *word, uint16_t port,
 /* Removes the file, if there is one. */
 void ticket_file_close(struct ticket_file *file);
 
+/* The folder of this user's ticket files.  false: there is none. */
+bool ticket_file_folder(char out[PATH_MAX]);
+
 /* Looks for this user's job at the port of `address`, which is "HOST:PORT".  Among several, it
  * prefers the one on that host. */
-bool ticket_file_find(struct ticket *out, const char *address);
+bool ticket_file_find(struct ticket *out, const char *folder, const char *address);
+
+/* Enumerates the keys of all running jobs, at any address.  It replaces `key` by the next one in
+ * the order of memcmp, so begin with zeros.  false: there is no further one. */
+bool ticket_file_next_key(uint8_t key[RDT_KEY_BYTES], const char *folder);
 
 #endif

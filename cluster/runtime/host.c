@@ -85,6 +85,7 @@ struct host {
     uint64_t next_turn_ns;
     uint64_t looked_ns; /* when what had arrived was taken last; 0: never */
     struct caution caution;
+    struct key_search keys;
     struct rdt_addr coordinator; /* as last dialled, if TCP is allowed */
     bool is_on_tcp;              /* as last logged */
     char text[ACTION_TEXT_MAX];
@@ -290,6 +291,8 @@ static int open_endpoint(struct host *host)
     host->config.key = host->config.reset_key = NULL;
     if (rdt_uring_entropy(config.entropy) == 0)
         err = rdt_open(&host->ep, &config);
+    if (err == 0 && host->config.key_finder)
+        key_search_init(&host->keys, host->config.key_finder, host->ep, config.key);
     rdt_wipe(&config, sizeof config);
     return err;
 }
@@ -409,6 +412,7 @@ void host_free(struct host *host)
     wire_free(host->wire);
     rdt_free(host->ep);
     rdt_uring_free(host->uring);
+    rdt_wipe(&host->keys, sizeof host->keys);
     free(host);
 }
 
@@ -455,6 +459,8 @@ static void perform(struct host *host, const struct action *action, uint64_t now
             host->coordinator = action->peer;
         if (action->is_coordinator && host->config.tcp == HOST_TCP_PREFER)
             rdt_uring_prefer_tcp(host->uring, &action->peer);
+        if (action->is_coordinator)
+            key_search_on_dial(&host->keys, &action->peer);
         wire_perform(host->wire, action, now);
         break;
     case ACT_CLOSE:
@@ -510,7 +516,11 @@ static bool step_all(struct host *host, uint64_t now)
     for (int i = 0; i < INPUTS_PER_TURN; i++) {
         if (!wire_next(host->wire, &input, now))
             return false;
-        step(host, &input, now);
+        if (!host->exiting && key_search_on_input(&host->keys, &input))
+            wire_perform(host->wire, &(struct action){.kind = ACT_CONNECT, .peer = input.peer},
+                         now);
+        else
+            step(host, &input, now);
     }
     return true;
 }
@@ -523,6 +533,7 @@ static void take_batch(struct host *host, const struct rdt_arrival *batch, size_
     const bool is_impaired = host->impair && !host->config.impair_except;
     struct rdt_arrival datagram = *batch;
 
+    key_search_on_arrival(&host->keys, &batch->from);
     for (size_t at = 0; (is_impaired || host->config.recorder) && at < batch->len;
          at += segment_len) {
         datagram.bytes = (uint8_t *)batch->bytes + at;

@@ -13,6 +13,7 @@
  */
 
 #include <cluster/runtime/caution.h>
+#include <cluster/runtime/key_search.h>
 #include <cluster/runtime/recorder.h>
 #include <cluster/runtime/step.h>
 #include <cluster/util/machine.h>
@@ -57,6 +58,8 @@ struct host_config {
         *recorder;            /* of the socket's datagrams; NULL: none.  Borrowed until host_free */
     const uint8_t *key;       /* encrypts every connection; read by host_open; NULL: none */
     const uint8_t *reset_key; /* 32 bytes, as in rdt.h; read by host_open; NULL: none */
+    /* Unless NULL, the key may change to that of the dialled coordinator. */
+    const struct key_finder *key_finder;
     uint32_t datagram_max; /* bytes of UDP payload, at most; 0: what the path carries, but 1452 when
                               impaired: larger ones would be lost more at once */
     char *why; /* NULL, or where host_open says why it failed: a line of up to HOST_WHY_MAX bytes */

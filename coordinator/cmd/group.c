@@ -384,6 +384,8 @@ static int coordinate(struct group_run *run, const struct args *args, char why[C
         on_turn(run, 0);
         if (run->job.life.phase == LIFECYCLE_END)
             group_files_remove(dirfd(run->dir.handle));
+        if (code == EXIT_DONE)
+            run_key_retire(dirfd(run->dir.handle));
         monitor_end(run->monitor, code);
     }
     if (code == 0)
@@ -445,6 +447,15 @@ static int show_stored(const char *path, char why[COMMAND_WHY_MAX])
     return EXIT_DONE;
 }
 
+static int settle_key(struct group_run *run, char why[COMMAND_WHY_MAX])
+{
+    const struct run_key_directory dir = {dirfd(run->dir.handle), run->dir.path};
+
+    if (is_new_run() && !run->is_restart)
+        run_key_retire(dir.fd);
+    return run_key_settle(&run->remote, dir, &run->progress, why, COMMAND_WHY_MAX);
+}
+
 static int run_group(struct args *args, char why[COMMAND_WHY_MAX])
 {
     struct http *http = NULL;
@@ -484,7 +495,7 @@ static int run_group(struct args *args, char why[COMMAND_WHY_MAX])
     if (code == 0)
         code = open_directory(run, args->out, why);
     if (code == 0)
-        code = run_key_settle(&run->remote, &run->dir, &run->progress, why, COMMAND_WHY_MAX);
+        code = settle_key(run, why);
     if (code == 0)
         code = coordinate(run, args, why);
     http_close(http);

@@ -82,20 +82,25 @@ static void print_with_address(struct progress *progress, const struct remote_co
         progress_say(progress, line);
 }
 
-/* `failure` says why there is no file. */
-static void say_where_ticket_is(struct progress *progress, const struct ticket_file *file,
-                                const char *failure)
+static void say_where_ticket_is(struct progress *progress, const struct ticket_file *file)
 {
     char line[COMMAND_MAX] = "a machine that does not share this home directory joins with the "
-                             "ticket, which is left out since others may read this output";
+                             "ticket, which is left out since others may read this output. To "
+                             "show it, run: cat";
 
-    if (file->stream) {
-        text_append(line, sizeof line, ". To show it, run: cat");
-        text_append_word(line, sizeof line, file->path);
-    } else {
-        text_append(line, sizeof line, ". It cannot be stored in %s", failure);
-    }
+    text_append_word(line, sizeof line, file->path);
     progress_event(progress, "ticket", line);
+}
+
+static void warn_of_missing_file(struct progress *progress, const char *failure)
+{
+    char line[COMMAND_MAX];
+
+    text_format(line, sizeof line,
+                "warning: the ticket cannot be stored in %s; the address alone admits none of your "
+                "nodes, so set XDG_STATE_HOME for all of them, or use --token-file",
+                failure);
+    progress_say(progress, line);
 }
 
 void join_command_print(struct progress *progress, const struct remote_config *config,
@@ -116,12 +121,18 @@ void join_command_print(struct progress *progress, const struct remote_config *c
         addresses.list[1] = addresses.list[0];
     ticket_encode(config->key.bytes, addresses.list, addresses.count + is_offline, word);
     ticket_file_open(file, word, local->port, failure, sizeof failure);
+    /* The key of a launcher's ranks also opens their later jobs, so it is never handed out. */
+    const bool has_ticket = !config->key.is_of_ranks;
+
     /* The program that reads JSON may pass its notes on to any log. */
-    if (!progress->json && stream_is_private(STDERR_FILENO)) {
+    if (has_ticket && !progress->json && stream_is_private(STDERR_FILENO)) {
         print_command(progress, config, &addresses, word);
     } else {
         print_with_address(progress, config, &addresses);
-        say_where_ticket_is(progress, file, failure);
+        if (has_ticket && file->stream)
+            say_where_ticket_is(progress, file);
     }
+    if (has_ticket && !file->stream)
+        warn_of_missing_file(progress, failure);
     rdt_wipe(word, sizeof word);
 }

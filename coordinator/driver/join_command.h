@@ -8,7 +8,8 @@
 
 /* Prints the shell command with which a node joins a coordinator bound to `local`.  A wildcard
  * becomes the address that other machines are most likely to reach.  Sends and resolves nothing.
- * For a derived key it opens `file`, and prints the ticket only where no other user can read it. */
+ * For a derived key it opens `file`, and prints the ticket only where no other user can read it.
+ * A launched job prints none. */
 void join_command_print(struct progress *progress, const struct remote_config *config,
                         const struct rdt_addr *local, struct ticket_file *file);
 

@@ -1,21 +1,28 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/driver/run_key.h>
 
+#include <cluster/access/key_directory.h>
 #include <cluster/util/text.h>
+#include <coordinator/store/rundir.h>
 #include <coordinator/store/text_file.h>
 #include <nn/data.h>
 
+#include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 enum { DIGITS = 16, PATH_AT = 2 * (DIGITS + 1), LINE_LEN_MAX = PATH_AT + 2 * PATH_MAX };
 
-/* `number` has DIGITS digits.  The line ends with a newline. */
-static void describe(const struct job_key *key, const char *number, char line[LINE_LEN_MAX])
+static const char retired[] = "0000000000000000 0000000000000000 \n";
+
+/* The line ends with a newline. */
+static void describe(const struct remote_config *config, char line[LINE_LEN_MAX])
 {
+    const struct job_key *key = &config->key;
     uint8_t digest[RDT_KEY_BYTES];
     char folder[PATH_MAX];
 
@@ -23,7 +30,7 @@ static void describe(const struct job_key *key, const char *number, char line[LI
     line[0] = '\0';
     for (size_t i = 0; i < DIGITS / 2; i++)
         text_append(line, LINE_LEN_MAX - 1, "%02x", digest[i]);
-    text_append(line, LINE_LEN_MAX - 1, " %s ", number);
+    text_append(line, LINE_LEN_MAX - 1, " %016" PRIx64 " ", config->key_number);
     /* Links stay as they are, since those of a mounted secret change. */
     if (key->path && key->path[0] != '/' && getcwd(folder, sizeof folder))
         text_append(line, LINE_LEN_MAX - 1, "%s/", folder);
@@ -31,53 +38,94 @@ static void describe(const struct job_key *key, const char *number, char line[LI
     memcpy(line + strlen(line), "\n", sizeof "\n");
 }
 
-/* A run that stops before its first step leaves no directory, although its sites have their
- * tickets.  The same command therefore gets the same number. */
-static uint64_t identify(const struct remote_config *config, const struct rundir *dir)
+static uint64_t number_in(const char *line)
 {
-    char path[PATH_MAX];
+    return strtoull(line + DIGITS + 1, NULL, 16);
+}
 
-    return realpath(dir->path, path) ? nn_hash64(path, strlen(path)) ^ config->config_hash
-                                     : config->run_id;
+/* false: there is no such record or it is retired, and `line` is "". */
+static bool read_record(int dir, const char *name, char line[LINE_LEN_MAX])
+{
+    FILE *file = text_file_open(dir, name);
+    const size_t len = file ? fread(line, 1, LINE_LEN_MAX - 1, file) : 0;
+
+    if (file)
+        fclose(file);
+    line[len] = '\0';
+    if (len <= PATH_AT || number_in(line) == 0)
+        line[0] = '\0';
+    return line[0] != '\0';
+}
+
+static bool write_record(int dir, const char *name, const char *line)
+{
+    const int flags = O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC;
+
+    unlinkat(dir, name, 0);
+    return text_file_write(openat(dir, name, flags, S_IRUSR | S_IWUSR), line, true);
+}
+
+static bool names_key_file(const char *line)
+{
+    return line[0] && line[PATH_AT] != '\n';
+}
+
+/* The file that has the record of a federated run while the run has no directory. */
+static bool locate_unstarted(const struct remote_config *config, const char *path,
+                             char out[PATH_MAX])
+{
+    char name[sizeof "unstarted-" + DIGITS], why[PATH_MAX], whole[2 * PATH_MAX] = "";
+
+    if (!config->dataset || config->key.source != JOB_KEY_DERIVED ||
+        (path[0] != '/' && !getcwd(whole, PATH_MAX)))
+        return false;
+    text_append(whole, sizeof whole, "/%s", path);
+    text_format(name, sizeof name, "unstarted-%016" PRIx64,
+                nn_hash64(whole, strlen(whole)) ^ config->config_hash);
+    return key_directory_path(name, out, why, sizeof why);
+}
+
+/* For a run whose directory has no record. */
+static uint64_t choose_number(const struct remote_config *config, const char *path)
+{
+    char file[PATH_MAX], line[LINE_LEN_MAX];
+    const bool is_repetition = locate_unstarted(config, path, file) &&
+                               read_record(AT_FDCWD, file, line) && unlink(file) == 0;
+
+    return is_repetition ? number_in(line) : config->run_id;
 }
 
 /* `stored` is the run's line, or "". */
-static bool take_own_key(struct remote_config *config, const char *stored, const char *number,
-                         char *why, size_t cap)
+static bool take_own_key(struct remote_config *config, const char *stored, char *why, size_t cap)
 {
     static char path[PATH_MAX]; /* the key borrows it */
-    char purpose[sizeof "federated " + DIGITS] = JOB_KEY_CLUSTER;
 
-    if (stored[0] && stored[PATH_AT] != '\n') {
+    if (names_key_file(stored)) {
         text_format(path, sizeof path, "%.*s", (int)strcspn(stored + PATH_AT, "\n"),
                     stored + PATH_AT);
         return job_key_choose(&config->key, path, false, why, cap);
     }
-    if (config->dataset)
-        text_format(purpose, sizeof purpose, "federated %s", number);
     config->key.source = JOB_KEY_UNDECIDED;
-    return job_key_derive(&config->key, purpose, why, cap);
+    return job_key_of_run(&config->key, config->key_number, config->dataset != NULL, why, cap);
 }
 
-int run_key_settle(struct remote_config *config, struct rundir *dir, struct progress *progress,
-                   char *why, size_t cap)
+int run_key_settle(struct remote_config *config, struct run_key_directory dir,
+                   struct progress *progress, char *why, size_t cap)
 {
     const bool is_chosen = config->key.source == JOB_KEY_FILE;
-    char stored[LINE_LEN_MAX], line[LINE_LEN_MAX], number[DIGITS + 1];
+    char stored[LINE_LEN_MAX], line[LINE_LEN_MAX];
 
     if (!config->is_by_hand || config->has_plain_option)
         return 0;
-    if (text_file_read(dir->stable_path, RUNDIR_KEY_NAME, stored, sizeof stored) > PATH_AT) {
-        text_format(number, sizeof number, "%s", stored + DIGITS + 1);
-    } else if (config->key.source == JOB_KEY_PLAIN) { /* the variable never removes a run's key */
+    if (read_record(dir.fd, RUNDIR_KEY_NAME, stored))
+        config->key_number = number_in(stored);
+    else if (config->key.source == JOB_KEY_PLAIN) /* the variable never removes a run's key */
         return 0;
-    } else {
-        stored[0] = '\0';
-        text_format(number, sizeof number, "%016" PRIx64, identify(config, dir));
-    }
-    const bool is_read = is_chosen || take_own_key(config, stored, number, why, cap);
+    else
+        config->key_number = choose_number(config, dir.path);
+    const bool is_read = is_chosen || take_own_key(config, stored, why, cap);
 
-    describe(&config->key, number, line);
+    describe(config, line);
     const bool has_changed = stored[0] && strncmp(line, stored, DIGITS) != 0;
 
     if (is_read && has_changed && !is_chosen && config->key.path)
@@ -88,12 +136,33 @@ int run_key_settle(struct remote_config *config, struct rundir *dir, struct prog
     }
     if (has_changed)
         progress_say(progress,
-                     "warning: this run had a different key before. To keep the state that "
-                     "its nodes hold, start again with the earlier home directory or key file");
-    /* Without the record, a restart has the user's usual key, or a new one for a federated run. */
-    if (strcmp(line, stored) != 0 && rundir_key(dir, line) < 0) {
-        text_format(line, sizeof line, "warning: %s; a restart may have a different key", dir->why);
+                     "warning: this run had a different key before, so its nodes need the new one. "
+                     "To keep the state that they hold, start again with the earlier key");
+    if (strcmp(line, stored) != 0 && !write_record(dir.fd, RUNDIR_KEY_NAME, line)) {
+        text_format(line, sizeof line,
+                    "warning: %s/" RUNDIR_KEY_NAME
+                    ": cannot write: %s; a restart may have a different key",
+                    dir.path, strerror(errno));
         progress_say(progress, line);
     }
     return 0;
+}
+
+void run_key_retire(int dir)
+{
+    char line[LINE_LEN_MAX];
+
+    if (read_record(dir, RUNDIR_KEY_NAME, line) && !names_key_file(line))
+        write_record(dir, RUNDIR_KEY_NAME, retired);
+}
+
+void run_key_keep_if_unstarted(const struct remote_config *config, const char *path)
+{
+    char file[PATH_MAX], line[LINE_LEN_MAX];
+
+    if (config->key_number == 0 || text_file_read(path, RUNDIR_KEY_NAME, line, sizeof line) >= 0 ||
+        !locate_unstarted(config, path, file))
+        return;
+    describe(config, line);
+    write_record(AT_FDCWD, file, line);
 }

@@ -30,7 +30,8 @@ static void warn_of_mode(const char *option, const char *path)
     fprintf(stderr, "%s\n", line);
 }
 
-static bool decide_key(struct job_key *key, const struct args *args, char *why, size_t cap)
+static bool decide_key(struct job_key *key, const struct args *args, uint64_t run_id, char *why,
+                       size_t cap)
 {
     if (args->launch && args->launch->ssh) {
         key->source = JOB_KEY_RANDOM;
@@ -50,7 +51,7 @@ static bool decide_key(struct job_key *key, const struct args *args, char *why, 
         return job_key_draw(key, why, cap);
     if (args->ranks_port != 0)
         return job_key_of_ranks(key, args->ranks_port, why, cap);
-    return job_key_derive(key, JOB_KEY_CLUSTER, why, cap);
+    return job_key_of_run(key, run_id, false, why, cap);
 }
 
 int remote_config_fini(struct remote_config *config, int code, char *why, size_t cap)
@@ -129,7 +130,7 @@ int remote_config(struct remote_config *config, const struct args *args, char *w
         if (reason[0] != '\0')
             fprintf(stderr, "warning: --impair: %s\n", reason);
     }
-    if (!decide_key(&config->key, args, why, cap))
+    if (!decide_key(&config->key, args, config->run_id, why, cap))
         return EXIT_USAGE;
     if (recorder_open(&config->recorder, args->trace, args->pcap, why, cap) < 0)
         return EXIT_NOT_STARTED;

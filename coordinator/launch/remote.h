@@ -20,6 +20,7 @@ struct remote_config {
     const char *program;   /* as in struct args, for the join command */
     const char *dataset;   /* that federated nodes must offer; NULL: none */
     uint64_t config_hash;  /* of a federated run */
+    uint64_t key_number;   /* set by run_key_settle */
     bool is_group;         /* its members are the user's own programs */
     struct launch *launch; /* as in struct args */
     bool tcp;
@@ -27,7 +28,8 @@ struct remote_config {
     int ready_fd; /* unless 0, it gets the job's directory and a zero byte once nodes can join */
     const char *impair;
     struct recorder *recorder; /* NULL: nothing is recorded */
-    struct job_key key;
+    struct job_key
+        key; /* a derived one lasts for this process, unless run_key_settle replaces it */
     bool has_plain_option;
     bool is_by_hand; /* the user starts the nodes, and no pool or launcher does */
 };

@@ -320,6 +320,7 @@ bool matmul_run(struct matmul *matmul, struct standalone *nodes)
         .nodes = nodes,
         .progress = &matmul->progress,
         .monitor = matmul->monitor,
+        .dir = {matmul->dir.fd, matmul->dir.path},
         .budget = matmul->budget,
         .shares_kernel = tile_op_of(&operation->block)->depends_on_kernel,
         .needed = plan_memory(&operation->block, operation->tiling),

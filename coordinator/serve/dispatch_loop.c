@@ -548,7 +548,9 @@ int dispatch_loop_open(struct dispatch_loop **out, const struct dispatch_loop_co
     open_cache(loop);
     open_strips(loop);
     warn_of_threads(config);
-    const int code = remote_config(&loop->remote, config->args, why, cap);
+    int code = remote_config(&loop->remote, config->args, why, cap);
+    if (code == 0 && config->dir.path)
+        code = run_key_settle(&loop->remote, config->dir, config->progress, why, cap);
     if (code != 0 || open_dispatcher(loop) < 0)
         return code != 0 ? code : EXIT_OTHER;
     loop->driver = (struct driver){.life = dispatcher_lifecycle(loop->dispatcher),

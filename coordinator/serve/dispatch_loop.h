@@ -8,13 +8,15 @@
 #include <cluster/util/budget.h>
 #include <coordinator/dispatch/dispatcher.h>
 #include <coordinator/driver/driver.h>
+#include <coordinator/driver/run_key.h>
 
 /* All pointers are borrowed. */
 struct dispatch_loop_config {
     const struct args *args;
     struct standalone *nodes; /* forked, not yet started */
     struct progress *progress;
-    struct monitor *monitor; /* NULL: none */
+    struct monitor *monitor;      /* NULL: none */
+    struct run_key_directory dir; /* of work that can be resumed; without a path: none */
     struct budget budget;
     bool shares_kernel; /* nodes must use the BLAS kernel of this process, and not their best */
     uint64_t needed;    /* as in struct block_welcome */

@@ -3,6 +3,7 @@
 
 #include <cluster/util/text.h>
 #include <coordinator/store/file_system.h>
+#include <coordinator/store/rundir.h>
 #include <coordinator/store/text_file.h>
 #include <coordinator/store/tile_journal.h>
 
@@ -26,17 +27,10 @@ enum {
 };
 
 static const char suffix[] = ".partial";
-static const char *const data_files[] = {PRODUCT_RESULT,
-                                         PRODUCT_SUMS,
-                                         PRODUCT_DIGESTS,
-                                         PRODUCT_MATCHES,
-                                         PRODUCT_CHECKED,
-                                         PRODUCT_PACKED,
-                                         PRODUCT_PLAN,
-                                         PRODUCT_SUSPECT,
-                                         "status.json",
-                                         "status.json.tmp",
-                                         NULL};
+static const char *const data_files[] = {PRODUCT_RESULT,  PRODUCT_SUMS,      PRODUCT_DIGESTS,
+                                         PRODUCT_MATCHES, PRODUCT_CHECKED,   PRODUCT_PACKED,
+                                         PRODUCT_PLAN,    PRODUCT_SUSPECT,   RUNDIR_KEY_NAME,
+                                         "status.json",   "status.json.tmp", NULL};
 static const char *const temporary_files[] = {
     PRODUCT_SCRATCH, PRODUCT_SORTED, PRODUCT_TABLE_A, PRODUCT_TABLE_B,
     PRODUCT_IDS_A,   PRODUCT_IDS_B,  PRODUCT_PARQUET, NULL};

@@ -129,7 +129,7 @@ START_TEST(joining__an_address_finds_a_running_jobs_key_but_not_a_killed_ones)
     ck_assert_mem_eq(joining.key.bytes, counting, sizeof counting);
     ck_assert(rdt_addr_is_loopback(&joining.bind));
 
-    ck_assert(job_key_derive(&usual, JOB_KEY_CLUSTER, why, sizeof why));
+    ck_assert(job_key_derive(&usual, "waiting", why, sizeof why));
     struct joining elsewhere = {.coordinator = "192.0.2.1:7"};
 
     ck_assert(joining_read(&elsewhere, &config, why, sizeof why));
@@ -138,6 +138,34 @@ START_TEST(joining__an_address_finds_a_running_jobs_key_but_not_a_killed_ones)
     fclose(file.stream);
     ck_assert(joining_read(&joining, &config, why, sizeof why));
     ck_assert_mem_eq(joining.key.bytes, usual.bytes, sizeof usual.bytes);
+}
+END_TEST
+
+/* The file of a different machine counts without its lock, which NFS with `nolock` would not show.
+ */
+START_TEST(ticket_file__of_a_different_machine_needs_no_lock_at_its_own_address)
+{
+    const struct rdt_addr remote = rdt_addr_v4(192, 0, 2, 1, 7);
+    char word[TICKET_WORD_MAX], folder[PATH_MAX], path[PATH_MAX];
+    struct ticket_file file = {.stream = NULL};
+    uint8_t cursor[RDT_KEY_BYTES] = {0};
+    struct ticket found;
+
+    ticket_encode(counting, &remote, 1, word);
+    ck_assert(ticket_file_open(&file, word, remote.port, why, sizeof why));
+    ck_assert(ticket_file_folder(folder));
+    ck_assert(ticket_file_next_key(cursor, folder));
+    ck_assert_mem_eq(cursor, counting, sizeof counting);
+    ck_assert(!ticket_file_next_key(cursor, folder));
+    fclose(file.stream);
+    ck_assert(!ticket_file_find(&found, folder, "192.0.2.1:7"));
+
+    text_format(path, sizeof path, "%s/a-different-machine-7", folder);
+    ck_assert_int_eq(rename(file.path, path), 0);
+    ck_assert(ticket_file_find(&found, folder, "192.0.2.1:7"));
+    ck_assert(!ticket_file_find(&found, folder, "192.0.2.2:7"));
+    memset(cursor, 0, sizeof cursor);
+    ck_assert(!ticket_file_next_key(cursor, folder));
 }
 END_TEST
 
@@ -155,9 +183,9 @@ START_TEST(job_key__is_derived_as_the_protocol_says)
     fputs(sodium_bin2hex(hex, sizeof hex, counting, sizeof counting), secret);
     fclose(secret);
     key.source = JOB_KEY_UNDECIDED;
-    ck_assert(job_key_derive(&key, JOB_KEY_CLUSTER, why, sizeof why));
+    ck_assert(job_key_of_run(&key, 0x1234, false, why, sizeof why));
     ck_assert_str_eq(sodium_bin2hex(hex, sizeof hex, key.bytes, sizeof key.bytes),
-                     "f01170480e7ba00608d6a1bc9e094ab65f16c195224d833f5b3156f41fcbe9d9");
+                     "b53134a04c033b986eeec5a519d11ea591a6024131d517e6d43242461b098ccb");
 }
 END_TEST
 
@@ -206,6 +234,7 @@ int main(void)
                         sizeof invalid / sizeof *invalid);
     tcase_add_test(tcase, joining__a_pools_ticket_gives_its_names_and_beats_the_environment);
     tcase_add_test(tcase, joining__an_address_finds_a_running_jobs_key_but_not_a_killed_ones);
+    tcase_add_test(tcase, ticket_file__of_a_different_machine_needs_no_lock_at_its_own_address);
     tcase_add_test(tcase, job_key__is_derived_as_the_protocol_says);
     tcase_add_test(tcase, private_stream__a_pipe_is_private_only_if_the_caller_reads_it);
     suite_add_tcase(suite, tcase);

@@ -2,9 +2,13 @@
 # SPDX-License-Identifier: MIT
 """Who can join a job under default settings.  A different user is a process with a home directory of its own."""
 
+import contextlib
 import os
 import re
+import shutil
+import socket
 import subprocess
+import threading
 from pathlib import Path
 
 from gradwire import (
@@ -23,6 +27,7 @@ from gradwire import (
     wait_for,
     wait_until,
 )
+from matrix_jobs import PRODUCT, SEARCH, write_inputs
 from reachability import ENV, Network, isolate
 
 TICKET = r"gw1[a-z2-7]{40,}"
@@ -33,7 +38,7 @@ def as_user(place, name, **variables):
 
 
 def ticket_of(run):
-    return wait_for(run, f"--join ({TICKET})[ \n]")[1]
+    return wait_for(run, f"(?:--join |GRADWIRE_JOIN=)({TICKET})[ \n]")[1]
 
 
 def expect_refusal(process, *parts):
@@ -147,6 +152,118 @@ def resume():
         wait_for(run, "this run had a different key before")
 
 
+def one_run_each():
+    """Every command that prints a ticket refuses those of all earlier runs, its own repetition included."""
+    with Place(64, 1) as place:
+        write_inputs(place)
+        network = ("--listen", f"127.0.0.1:{free_port()}", "--nodes", 1)
+        commands = (("train", "run.json", "--out", "a"), PRODUCT, SEARCH, ("serve",), ("group", "--out", "a"))
+        tickets = []
+        for command in commands * 2:
+            run = place.coordinator(*command, *network, is_private=True)
+            ticket = ticket_of(run)
+            check(ticket not in tickets, f"{command} has the ticket of an earlier run")
+            if tickets:
+                colleague = place.start(*as_user(place, "colleague"), NODE, "--join", tickets[-1])
+                expect_refusal(colleague, "different keys", "only the run that printed it")
+            tickets.append(ticket)
+            run.kill()
+            run.wait()
+            for folder in (place.path / "a", *place.path.glob("*.partial")):
+                shutil.rmtree(folder, ignore_errors=True)
+
+
+def restart_keeps_ticket():
+    """A colleague's node outlasts a killed coordinator, but --stay does not get it into the next run."""
+    with Place(64, 1, epochs=ENDLESS) as place:
+        network = ("--listen", f"127.0.0.1:{free_port()}", "--nodes", 1)
+        run = place.coordinator("train", "run.json", "--out", "a", *network, is_private=True)
+        ticket = ticket_of(run)
+        colleague = place.start(*as_user(place, "colleague"), NODE, "--join", ticket, "--stay", "--threads", 1)
+        steps_done(place, "a", 1)
+        run.kill()
+        run.wait()
+        run = place.coordinator("resume", "a", *network, is_private=True)
+        check(ticket_of(run) == ticket, "resume has changed the ticket")
+        wait_for(run, "1/1 nodes joined")
+        stop(run)
+        run = place.coordinator("train", "run.json", "--out", "b", *network)
+        wait_for(colleague, "different keys.*retrying")
+        check("joined node" not in stop(run), "the next run has admitted the colleague")
+
+        tickets = []
+        for options in ((), (), ("--run", "new")):
+            run = place.coordinator("group", "--out", "group", *network, *options, is_private=True)
+            tickets.append(ticket_of(run))
+            stop(run)
+        check(tickets[0] == tickets[1] != tickets[2], "only a restart keeps the ticket of a group")
+
+
+def unfinished_product():
+    """A directory in the place of the temporary output keeps the first command from finishing."""
+    with Place(64, 1) as place:
+        write_inputs(place)
+        obstacle = place.path / "c.csv.partial/scratch"
+        obstacle.mkdir(parents=True)
+        obstacle.with_name("matmul.journal").touch()
+        command = ("matmul", "a.npy", "a.npy", "--transpose-b", "-o", "c.csv", "--listen", f"127.0.0.1:{free_port()}")
+        run = place.coordinator(*command, is_private=True)
+        ticket = ticket_of(run)
+        place.start(*as_user(place, "colleague"), NODE, "--join", ticket, "--stay", "--threads", 1)
+        finish(run, expect=1)
+        obstacle.rmdir()
+        log = finish(place.coordinator(*command, is_private=True))[1]
+        check("resuming" in log and ticket in log, f"the resumed product has a different ticket: {log}")
+        check(ticket_of(place.coordinator(*command, is_private=True)) != ticket, "a repetition has the same ticket")
+
+
+@contextlib.contextmanager
+def forwarded(port):
+    """Yields a different UDP port that leads one client to this one."""
+    with socket.socket(type=socket.SOCK_DGRAM) as relay:
+        relay.bind(("127.0.0.1", 0))
+        server = ("127.0.0.1", port)
+
+        def forward():
+            client = None
+            while True:
+                datagram, sender = relay.recvfrom(65536)
+                if sender == relay.getsockname():
+                    return
+                client = client if sender == server else sender
+                relay.sendto(datagram, client if sender == server else server)
+
+        thread = threading.Thread(target=forward)
+        thread.start()
+        try:
+            yield relay.getsockname()[1]
+        finally:
+            relay.sendto(b"", relay.getsockname())
+            thread.join()
+
+
+def own_nodes():
+    """They need only an address, even if they are older than the run, or if the address is not the run's own."""
+    with Place(64, 1) as place:
+        write_inputs(place)
+        port = free_port()
+        network = ("--listen", f"127.0.0.1:{port}", "--nodes", 1)
+        node = place.node(port, "--stay")
+        wait_for(node, "connecting")
+        for command in (("train", "run.json"), PRODUCT):
+            log = finish(place.coordinator(*command, *network))[1]
+            check("refused" not in log, log)
+        check("refused" not in stop(node), "the node has reported a wrong key")
+
+        for name in ("first", "second"):
+            wait_for(place.coordinator("serve", "--socket", name, "--listen", "127.0.0.1:0"), "To show it")
+        run = place.coordinator(*SEARCH, *network)
+        wait_for(run, "To show it")
+        with forwarded(port) as entrance:
+            finish(place.node(entrance))
+            finish(run)
+
+
 def federated():
     """A site's ticket opens only its run, and does so again after a restart."""
     with Place(64, 1) as place:
@@ -172,7 +289,8 @@ def federated():
             tickets.add(ticket_of(run))
             stop(run)
         check(len(tickets) == 1, "the same command has changed the ticket")
-        for command in ((*study, "--out", "b"), ("train", "run.json", *network)):
+        shutil.rmtree(place.path / "a")
+        for command in ((*study, "--out", "a"), ("train", "run.json", *network)):
             run = place.coordinator(*command, is_private=True)
             ticket_of(run)
             expect_refusal(place.start(NODE, "--join", ticket), "different keys")
@@ -183,10 +301,11 @@ def launcher():
     with Place(64, 1) as place:
         job = {"WORLD_SIZE": 2, "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": free_port()}
         launch = (COORDINATOR, "launch", "run.json", "--threads", 1, "--out")
-        first = place.start(*as_user(place, "one", RANK=0, **job), *launch, "a")
+        first = place.start(*as_user(place, "one", RANK=0, **job), *launch, "a", is_private=True)
         expect_refusal(place.start(*as_user(place, "two", RANK=1, **job), *launch, "a"), "copy .*/launcher.key")
         finish(place.start(*as_user(place, "one", RANK=1, **job), *launch, "a"))
-        finish(first)
+        log = finish(first)[1]
+        check("gw1" not in log and "ticket" not in log, f"the key of all launched jobs is handed out: {log}")
 
         def under_mpirun(rank, home, job_key):
             ranks = {"OMPI_COMM_WORLD_RANK": rank, "OMPI_COMM_WORLD_SIZE": 2}
@@ -250,5 +369,6 @@ def unusable_secret():
 
 
 if __name__ == "__main__":
-    cases = (invited_and_uninvited, readable_log, standalone, resume, federated, launcher, variables)
-    main({case.__name__: case for case in (*cases, unwritable_home, unusable_secret)})
+    cases = (invited_and_uninvited, readable_log, standalone, resume, one_run_each, restart_keeps_ticket, own_nodes)
+    cases += (unfinished_product, federated, launcher, variables, unwritable_home, unusable_secret)
+    main({case.__name__: case for case in cases})

@@ -6,6 +6,7 @@ import functools
 import ipaddress
 import os
 import re
+import shutil
 import subprocess
 import sys
 import unittest
@@ -21,10 +22,8 @@ from torch import distributed as dist
 from torch import nn
 
 from gradwire import InputError, MismatchError, PeerError
-from gradwire._access import KeyPair
 from gradwire._native import program
 from gradwire.torch import Elastic, Split
-from gradwire.torch._group_key import GROUP_KEY
 
 DIFFERENT_KEYS = "different keys"
 
@@ -77,7 +76,7 @@ def add_ranks(init_method="env://"):
     dist.all_reduce(total := torch.tensor(rank + 1), group=dist.new_group())
     hosts = listening_hosts(("udp", "udp6"))  # The Store is PyTorch's.
     dist.destroy_process_group()
-    return total.item(), hosts, GROUP_KEY._key
+    return total.item(), hosts
 
 
 class Case(GroupCase):
@@ -129,6 +128,22 @@ class Members(Case):
                 self.assertNotIn(ticket[3:40].encode(), os.fsencode(path) + content, path)
         self.assertFalse(Path("friend/.local/state").exists())
 
+    def test_the_next_run_in_a_finished_groups_directory_has_a_new_ticket(self):
+        path = Path(f"owner/.local/state/gradwire/tickets/{os.uname().nodename}-{self.port}")
+        address, tickets = f"127.0.0.1:{self.port}", set()
+        command = [program("coordinator"), "group", "--out", "group", "--listen", address]
+        for _ in range(2):
+            member = Child(self, functools.partial(fit, pause="read"), join=address)
+            coordinator = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            self.addCleanup(coordinator.kill)
+            wait_for("begun")
+            tickets.add(path.read_text())
+            Path("read").touch()
+            self.assertEqual((member.result()[0], coordinator.wait(LIMIT_S)), (3.0, 0))
+            for name in ("begun", "read"):
+                Path(name).unlink()
+        self.assertEqual(len(tickets), 2)
+
     def test_a_damaged_ticket_is_not_quoted(self):
         ticket = self.ticket()[1]
         member = Child(self, fit, join=ticket[:-2])
@@ -152,42 +167,26 @@ class Members(Case):
 class Backend(Case):
     def test_one_machine_uses_the_secret_and_loopback(self):
         ranks = [self.rank(rank, add_ranks) for rank in (0, 1)]
-        self.assertEqual([rank.result() for rank in ranks], [(3, {"127.0.0.1"}, b"")] * 2)
+        self.assertEqual([rank.result() for rank in ranks], [(3, {"127.0.0.1"})] * 2)
 
-    def test_a_stranger_cannot_make_one_machine_take_a_key_from_the_store(self):
-        owner = self.rank(0, add_ranks, LOCAL_WORLD_SIZE="2")
-        stranger = self.rank(1, add_ranks, LOCAL_WORLD_SIZE="1", **home("stranger"))
-        for rank in (owner, stranger):
-            self.assertRaisesRegex(PeerError, DIFFERENT_KEYS, rank.result)
+    def test_a_stranger_who_reaches_the_store_is_refused_and_told_what_to_copy(self):
+        for method in ("env://", f"file://{os.path.abspath('store')}"):
+            add = functools.partial(add_ranks, method)
+            owner = self.rank(0, add, LOCAL_WORLD_SIZE="1")
+            stranger = self.rank(1, add, LOCAL_WORLD_SIZE="1", **home("stranger"))
+            self.assertRaisesRegex(PeerError, DIFFERENT_KEYS, owner.result)
+            self.assertRaisesRegex(PeerError, f"{DIFFERENT_KEYS}; copy .*/launcher.key", stranger.result)
 
-    def test_several_machines_need_no_shared_home_and_their_groups_share_a_port(self):
+    def test_machines_with_a_copy_of_the_secret_connect_and_their_groups_share_a_port(self):
+        secret = Path("a/.local/state/gradwire/launcher.key")
+        secret.parent.mkdir(parents=True)
+        subprocess.run([program("coordinator"), "keygen", secret], capture_output=True, check=True)
+        shutil.copytree("a", "b")
         ranks = [
             self.rank(rank, add_ranks, LOCAL_WORLD_SIZE="1", GRADWIRE_BIND=f"127.0.0.1:{free_port()}", **home(name))
             for rank, name in enumerate("ab")
         ]
         self.assertEqual([rank.result()[0] for rank in ranks], [3, 3])
-        self.assertEqual(list(Path().rglob("launcher.key")), [])
-
-    def test_the_key_stays_out_of_the_store(self):
-        def add_and_read_store():
-            with mock.patch.object(dist, "destroy_process_group"):
-                key = add_ranks(f"file://{os.path.abspath('store')}")[2]
-            stored = Path("store").read_bytes()
-            dist.barrier()
-            return key, stored
-
-        ranks = [self.rank(rank, add_and_read_store, **home(name)) for rank, name in enumerate("ab")]
-        (key, stored), (other_key, _) = (rank.result() for rank in ranks)
-        self.assertEqual((len(key), key), (32, other_key))
-        self.assertFalse(key in stored or key.hex().encode() in stored)
-
-    def test_only_its_receiver_can_read_a_sealed_key(self):
-        receiver, key = KeyPair(), os.urandom(32)
-        sealed = KeyPair.seal(key, receiver.public)
-        self.assertEqual(receiver.unseal(sealed), key)
-        self.assertRaisesRegex(PeerError, "cannot decrypt", KeyPair().unseal, sealed)
-        self.assertRaisesRegex(PeerError, "79 bytes", receiver.unseal, sealed[1:])
-        self.assertRaisesRegex(PeerError, "invalid public key", KeyPair.seal, key, bytes(32))
 
 
 if __name__ == "__main__":

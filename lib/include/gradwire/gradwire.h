@@ -18,9 +18,9 @@
  * A rank whose process has ended fails the group as soon as a call needs that rank.
  *
  * A group is encrypted, and admits only ranks with its key.  That comes from the first of:
- * `key_file`, the file that GRADWIRE_KEY_FILE names, the secret of an Open MPI job, and the secret
- * in the user's home directory, which is made on first use.  GRADWIRE_PLAIN=1 takes the place of
- * the last two, and leaves the group open to any host.
+ * `key_file`, the file that GRADWIRE_KEY_FILE names, the secret of an Open MPI 4 job, and the
+ * secret in the user's home directory, which is made on first use.  GRADWIRE_PLAIN=1 takes the
+ * place of the last two, and leaves the group open to any host.
  *
  * Structs begin with their size and grow only at the end.  Zero in a field selects the default.
  */

@@ -179,6 +179,7 @@ static int read_access(struct worker_config *worker, struct host_config *host,
             worker_config_follow_address_file(worker);
         memcpy(key, joining.key.bytes, RDT_KEY_BYTES);
         host->key = job_key_bytes(&joining.key) ? key : NULL;
+        host->key_finder = joining.key_finder;
         host->bind = options->is_local ? rdt_addr_v4(127, 0, 0, 1, 0) : joining.bind;
         host->handshake_ns = worker->resolver || worker->peers_count > 1 ? worker_handshake_ns : 0;
     }
