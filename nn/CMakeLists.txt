@@ -84,7 +84,8 @@ nn_library(nn_readers STATIC)
 nn_sources(nn_readers readers/text cell.c date.c names.c notes.c short_number.c spelling.c words.c)
 nn_sources(nn_readers readers/io array.c array_file.c encoding.c file.c file_hash.c foreign.c
   gunzip.c idx.c image.c npy.c npyhead.c npz_arrays.c safetensors.c table.c)
-nn_sources(nn_readers readers/data classes.c layout.c load.c schema.c schema_json.c unusable.c)
+nn_sources(nn_readers readers/data classes.c layout.c load.c log_factor.c schema.c
+  schema_json.c unusable.c)
 nn_sources(nn_readers readers/table centering.c csv.c date_column.c dialect.c encode.c fields.c
   frame.c grid.c header.c hints.c json_rows.c numbers.c origin.c profile.c selection.c settings.c
   spellings.c text_column.c totals.c vocabulary.c)
@@ -92,7 +93,7 @@ nn_sources(nn_readers readers/loader channels.c column_sample.c folder.c image_c
   image_survey.c image_table.c images.c inspect.c inspect_images.c layout.c matrix_columns.c
   matrix_lines.c matrix_table.c pipeline.c pixel_order.c plain.c quantiles.c ranges.c
   record_arrays.c record_format.c record_request.c records.c robust.c rows.c scaling.c source.c
-  split.c split_names.c)
+  histograms.c split.c split_names.c)
 
 set(NN_READER_LIBRARIES PkgConfig::JANSSON PkgConfig::XXHASH ZLIB::ZLIB ${CMAKE_DL_LIBS} m)
 target_link_libraries(nn_readers PUBLIC nn PRIVATE ${NN_READER_LIBRARIES})

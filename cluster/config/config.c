@@ -381,6 +381,22 @@ static void fill_checkpoints(struct config *config, const json_t *root)
         train->checkpoint_every = 1;
 }
 
+/* Without a template, no file says whether the sites' arrays have labels or targets.  Whatever
+ * reads the model later must know that, as it does for pooled data. */
+static void fill_site_answers(struct config *config, const json_t *root)
+{
+    struct config_data *data = &config->data;
+    const char *loss = json_string_value(config_lookup(root, "model.loss"));
+    const bool needs_labels = loss ? strcmp(loss, "cross_entropy") == 0
+                                   : config_lookup(root, "model.loss.cross_entropy") != NULL;
+    const bool may_have_targets = !config->train.federated.classes[0] && !needs_labels;
+
+    if (config_samples(&data->train)[0])
+        return;
+    if (config_samples(&data->test)[0] ? config_has_targets(&data->test) : may_have_targets)
+        snprintf(data->train.target, sizeof data->train.target, "last");
+}
+
 /* The defaults suit sites that have no option, and whose owners must first get the ticket and
  * approve the run. */
 static int fill_federated(const struct config_reading *r, const json_t *root)
@@ -389,6 +405,7 @@ static int fill_federated(const struct config_reading *r, const json_t *root)
     struct config_cluster *cluster = &r->config->cluster;
     const bool trains = r->needed && strcmp(r->needed, "data.") == 0;
 
+    fill_site_answers(r->config, root);
     if (!config_lookup(root, "cluster.wait_s"))
         cluster->wait_s = WAIT_S;
     if (config_secure_threshold(r->config) == 0)

@@ -46,12 +46,30 @@ static json_t *value_of(const struct config_field *field, const struct config *c
     return NULL;
 }
 
+/* What a federated run derives again whenever it reads its configuration: the kind of its answers
+ * if it has no template, and data.standardize, which the sites' values decide only after the
+ * configuration was saved.  That stays open if neither it nor data.normalize is given. */
+static bool is_left_to_sites(const struct config_field *field, const struct config *config)
+{
+    static const char normalize[] = "data.normalize.";
+    const bool is_scaling = strcmp(field->key, "data.standardize") == 0 ||
+                            strncmp(field->key, normalize, strlen(normalize)) == 0;
+
+    if (!config_is_federated(&config->train))
+        return false;
+    if (strcmp(field->key, "data.train.target") == 0)
+        return !config->data.train.table[0];
+    return is_scaling && config->open.standardize && !config->data.standardize;
+}
+
 /* Is this field part of what must be read back? */
 static bool is_printed(const struct config_field *field, const struct config *config)
 {
     if ((field->type == FIELD_PATH || field->type == FIELD_TEXT || field->type == FIELD_LIST ||
          field->type == FIELD_WEIGHTS) &&
         *((const char *)config + field->offset) == '\0')
+        return false;
+    if (is_left_to_sites(field, config))
         return false;
     bool section;
     const struct config_field *by = field->by ? config_field_find(field->by, &section) : NULL;

@@ -94,5 +94,8 @@ void config_take_open(struct config *config, const struct config *stored)
                sizeof data->image.background);
     if (config->open.drop_last)
         config->train.drop_last = stored->train.drop_last;
-    config->open = (struct config_open){.warmup = config->open.warmup};
+    const bool is_left_to_sites = config_is_federated(&stored->train) && stored->open.standardize;
+
+    config->open = (struct config_open){.standardize = config->open.standardize && is_left_to_sites,
+                                        .warmup = config->open.warmup};
 }

@@ -11,8 +11,10 @@ static_assert((int)FEDERATED_DIGEST_LEN == SECRET_LEN, "a digest is the key of t
 enum {
     LOSS_DIGITS = SECAGG_COUNTERS - COUNTER_LOSS,
     LOSS_DIGIT_BITS = 48,
-    LOSS_EXPONENT = -64,   /* of the lowest digit */
-    DIGITS_EXPONENT = -120 /* likewise; the highest holds a sum of 2^56 squared floats */
+    LOSS_EXPONENT = -64,    /* of the lowest digit */
+    DIGITS_EXPONENT = -120, /* likewise; the highest holds a sum of 2^56 squared floats */
+    UNITS_DIGIT = -DIGITS_EXPONENT / FEDERATED_DIGIT_BITS,
+    COUNT_DIGITS = 3 /* hold FEDERATED_SAMPLES_MAX */
 };
 
 static void wire_settings(struct wire_cursor *c, struct federated_settings *settings)
@@ -220,4 +222,33 @@ double federated_from_digits(const float digits[FEDERATED_DIGITS])
     for (int i = 0; i < FEDERATED_DIGITS; i++)
         value += ldexp(round((double)digits[i]), DIGITS_EXPONENT + i * FEDERATED_DIGIT_BITS);
     return value;
+}
+
+size_t federated_digits_each(enum federated_task task)
+{
+    return task == TASK_HISTOGRAMS ? COUNT_DIGITS : FEDERATED_DIGITS;
+}
+
+void federated_put_sums(enum federated_task task, const double *sums, size_t count, float *values)
+{
+    const size_t each = federated_digits_each(task);
+    const size_t first = task == TASK_HISTOGRAMS ? UNITS_DIGIT : 0;
+    float digits[FEDERATED_DIGITS];
+
+    for (size_t i = 0; i < count; i++) {
+        federated_to_digits(sums[i], digits);
+        memcpy(values + i * each, digits + first, each * sizeof *digits);
+    }
+}
+
+void federated_get_sums(enum federated_task task, const float *values, size_t count, double *sums)
+{
+    const size_t each = federated_digits_each(task);
+    const size_t first = task == TASK_HISTOGRAMS ? UNITS_DIGIT : 0;
+    float digits[FEDERATED_DIGITS] = {0};
+
+    for (size_t i = 0; i < count; i++) {
+        memcpy(digits + first, values + i * each, each * sizeof *digits);
+        sums[i] = federated_from_digits(digits);
+    }
 }

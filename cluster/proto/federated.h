@@ -23,7 +23,7 @@ enum {
 enum { FEDERATED_BYTES = 1, FEDERATED_FLOATS = 2 };
 
 /* `type` of FED_TASK. */
-enum federated_task { TASK_STATISTICS, TASK_TRAIN, TASK_EVALUATE };
+enum federated_task { TASK_STATISTICS, TASK_TRAIN, TASK_EVALUATE, TASK_HISTOGRAMS, TASK_CALIBRATE };
 
 struct federated_settings {
     char dataset[BODY_NAME_MAX];
@@ -110,5 +110,10 @@ enum { FEDERATED_DIGITS = 36, FEDERATED_DIGIT_BITS = 12 };
 
 void federated_to_digits(double value, float digits[FEDERATED_DIGITS]);
 double federated_from_digits(const float digits[FEDERATED_DIGITS]);
+
+/* The same for all sums of a task.  Histograms have only the digits of whole counts. */
+size_t federated_digits_each(enum federated_task task);
+void federated_put_sums(enum federated_task task, const double *sums, size_t count, float *values);
+void federated_get_sums(enum federated_task task, const float *values, size_t count, double *sums);
 
 #endif

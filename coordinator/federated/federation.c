@@ -244,7 +244,9 @@ int federation_open(struct federation **out, const struct federation_config *con
     fed->weights = nn_floats(fed->parameters);
     fed->best_weights = nn_floats(fed->parameters);
     fed->optimizer = nn_floats(fed->parameters * nn_optim_vectors(&config->run.optim) + 1);
-    fed->sums = calloc(sum_count + 1, sizeof *fed->sums);
+    fed->sums = calloc(sum_count + round_sum_count(fed, TASK_HISTOGRAMS) +
+                           round_sum_count(fed, TASK_CALIBRATE) + 1,
+                       sizeof *fed->sums);
     /* A template's own statistics are no business of the nodes. */
     if (fed->sums && !config->has_statistics)
         nn_schema_fit_sums(config->schema, fed->sums);

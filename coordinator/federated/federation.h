@@ -5,12 +5,13 @@
 /*
  * Federated training as a job of the lifecycle.  The nodes hold the data and the coordinator holds
  * the weights.  It asks for one sum at a time: first the statistics for preprocessing, then in each
- * round the weight deltas and the test results.  No clock, socket, file or thread.
+ * round the weight deltas and the test results, and last what calibrates the targets that have a
+ * logarithm.  No clock, socket, file or thread.
  */
 
 #include <cluster/proto/federated.h>
 #include <coordinator/train/coord.h>
-#include <nn/data.h>
+#include <nn/internal/site_data.h>
 
 /* The number of test samples changes with the nodes, so scores count correct ones per billion. */
 enum { FEDERATION_SCORE_SAMPLES = 1000000000 };
@@ -25,6 +26,8 @@ struct federation_config {
     struct nn_schema *schema;           /* borrowed; the job completes it */
     bool has_statistics;                /* the schema is complete already */
     bool has_element; /* it says whether samples are bytes; otherwise the first node does */
+    /* Decides from the statistics whether the schema keeps standardizing.  NULL: it is settled. */
+    bool (*needs_standardizing)(const struct nn_value_sizes *sizes, const struct nn_model *model);
     double fraction;
     float clip;
     uint32_t eval_every;

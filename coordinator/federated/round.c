@@ -2,15 +2,30 @@
 #include <coordinator/federated/round.h>
 
 #include <cluster/util/text.h>
+#include <nn/internal/log_factor.h>
 #include <nn/running.h>
 
 #include <inttypes.h>
 #include <math.h>
+#include <stdlib.h>
 
 enum { ABORTS_MAX = 5 };
 
-static const char *const task_names[] = {
-    [TASK_STATISTICS] = "statistics", [TASK_TRAIN] = "train", [TASK_EVALUATE] = "evaluate"};
+static const char *const task_names[] = {[TASK_STATISTICS] = "statistics",
+                                         [TASK_TRAIN] = "train",
+                                         [TASK_EVALUATE] = "evaluate",
+                                         [TASK_HISTOGRAMS] = "histograms",
+                                         [TASK_CALIBRATE] = "calibrate"};
+
+size_t round_sum_count(const struct federation *fed, enum federated_task task)
+{
+    if (task == TASK_STATISTICS)
+        return nn_schema_sum_count(fed->config.schema);
+    if (task == TASK_HISTOGRAMS)
+        return nn_schema_bucket_count(fed->config.schema);
+    return task == TASK_CALIBRATE ? nn_log_factor_sum_count(nn_model_outputs(fed->config.run.model))
+                                  : 0;
+}
 
 bool round_is_evaluated(const struct federation *fed, uint64_t step)
 {
@@ -42,7 +57,7 @@ void round_send_saved(struct federation *fed, const struct member *member)
 /* That the task belongs to, from 0. */
 static uint32_t round_of(const struct federation *fed)
 {
-    return (uint32_t)fed->life.step - (fed->task == TASK_EVALUATE);
+    return (uint32_t)fed->life.step - (fed->task == TASK_EVALUATE || fed->task == TASK_CALIBRATE);
 }
 
 /* ---------- starting a task ---------- */
@@ -54,18 +69,21 @@ static void send_task(struct federation *fed, const struct member *member,
     struct members *members = &fed->life.members;
     struct site_entry *site = &fed->sites.entries[member->idx];
     const size_t weights_len = fed->parameters * sizeof(float);
+    const bool needs_weights = fed->task != TASK_STATISTICS && fed->task != TASK_HISTOGRAMS;
+    const bool needs_best = fed->task == TASK_CALIBRATE && fed->scores.best.step > 0;
+    const uint64_t weights_step = needs_best ? fed->scores.best.step : fed->life.step;
 
     if (fed->task != TASK_STATISTICS && !site->has_schema) {
         pieces_send(members->out,
                     member_send(members, member, (struct message){.kind = MSG_FED_SCHEMA}),
                     fed->schema, strlen(fed->schema));
-        site->has_schema = true;
+        site->has_schema = fed->config.has_statistics;
     }
-    if (fed->task != TASK_STATISTICS && site->weights_step != fed->life.step) {
+    if (needs_weights && site->weights_step != weights_step) {
         pieces_send(members->out,
                     member_send(members, member, (struct message){.kind = MSG_FED_WEIGHTS}),
-                    fed->weights, weights_len);
-        site->weights_step = fed->life.step;
+                    needs_best ? fed->best_weights : fed->weights, weights_len);
+        site->weights_step = weights_step;
         fed->roster.exchange_bytes += weights_len;
     }
     const struct message head = {.kind = MSG_FED_TASK,
@@ -97,8 +115,7 @@ static bool open_aggregation(struct federation *fed, struct member *const *cohor
                                    .threshold =
                                        is_secure && min <= count / 2 ? count / 2 + 1 : min};
 
-    if (fed->task == TASK_STATISTICS)
-        params.value_count = nn_schema_sum_count(config->schema) * FEDERATED_DIGITS;
+    params.value_count = round_sum_count(fed, fed->task) * federated_digits_each(fed->task);
     if (fed->task == TASK_TRAIN) {
         params.value_count = fed->parameters;
         params.clip = config->clip;
@@ -250,9 +267,11 @@ static void finish_sum(struct federation *fed)
         return;
     if (fed->task == TASK_TRAIN)
         fed->outcome.diverged = !apply_update(fed, sum);
-    if (fed->task == TASK_STATISTICS)
-        for (size_t i = 0; i < nn_schema_sum_count(fed->config.schema); i++)
-            fed->sums[i] = federated_from_digits(sum->values + i * FEDERATED_DIGITS);
+    federated_get_sums(fed->task, sum->values, round_sum_count(fed, fed->task), fed->sums);
+    if (fed->task == TASK_HISTOGRAMS)
+        fed->outcome.has_fitted =
+            nn_schema_fit_histograms(fed->config.schema, fed->sums, counters[COUNTER_SAMPLES],
+                                     &fed->outcome.notes) == 0;
 }
 
 void round_run(void *job, void *task)
@@ -309,7 +328,7 @@ static void abort_task(struct federation *fed, const char *reason)
                   aggregation->config.params.threshold, reason);
     /* Late shares could still open this sum, so the next one must not hold the same updates. */
     fed->reshuffles += fed->task == TASK_TRAIN && aggregation->began_unmasking;
-    if (fed->task == TASK_STATISTICS && aggregation->began_unmasking)
+    if (fed->task != TASK_TRAIN && fed->task != TASK_EVALUATE && aggregation->began_unmasking)
         round_interrupt(fed, EXIT_NODES,
                         "too many nodes were lost while unmasking the statistics, and a sum "
                         "without them could reveal theirs; start again with the same nodes");
@@ -380,6 +399,38 @@ static void on_evaluated(struct federation *fed)
     fed->must_evaluate = fed->warned_of_tests = false;
 }
 
+static void on_statistics(struct federation *fed)
+{
+    const struct federation_config *config = &fed->config;
+
+    nn_schema_fit_sums(config->schema, fed->sums);
+    fed->has_located = nn_schema_bucket_count(config->schema) > 0;
+    fed->config.has_statistics = !fed->has_located;
+    if (!config->needs_standardizing || fed->has_located)
+        return;
+    const struct nn_value_sizes sizes = nn_schema_value_sizes(config->schema, fed->sums);
+
+    if (!config->needs_standardizing(&sizes, config->run.model)) {
+        nn_schema_stop_standardizing(config->schema);
+        return;
+    }
+    actions_event(fed->life.members.out, EVENT_NOTE,
+                  "the values are very large, very small or unevenly scaled, so they are "
+                  "standardized (see data.standardize)");
+}
+
+static void on_histograms(struct federation *fed)
+{
+    for (size_t i = 0; i < fed->outcome.notes.count; i++)
+        actions_event(fed->life.members.out, EVENT_NOTE, "%s", fed->outcome.notes.lines[i].text);
+    free(fed->schema); /* it had only located the columns */
+    fed->schema = NULL;
+    fed->has_located = false;
+    fed->config.has_statistics = true;
+    if (!fed->outcome.has_fitted)
+        round_interrupt(fed, EXIT_OTHER, "not enough memory for the preprocessing");
+}
+
 static void on_summed(struct federation *fed)
 {
     struct aggregation *aggregation = &fed->aggregation;
@@ -392,8 +443,14 @@ static void on_summed(struct federation *fed)
                   aggregation->sum->counters[COUNTER_SAMPLES]);
     switch (fed->task) {
     case TASK_STATISTICS:
-        nn_schema_fit_sums(fed->config.schema, fed->sums);
-        fed->config.has_statistics = true;
+        on_statistics(fed);
+        break;
+    case TASK_HISTOGRAMS:
+        on_histograms(fed);
+        break;
+    case TASK_CALIBRATE:
+        nn_log_factor_fit(fed->config.schema, fed->sums, nn_model_outputs(fed->config.run.model));
+        fed->has_calibrated = true;
         break;
     case TASK_TRAIN:
         on_trained(fed);
@@ -456,13 +513,19 @@ static void begin_next(struct federation *fed)
     if (fed->must_evaluate)
         return;
     if (fed->life.step == run->schedule.epochs || best_is_over(&run->stop, &fed->scores)) {
-        lifecycle_finish(&fed->life, EXIT_DONE, "done");
+        if (nn_schema_has_log_targets(fed->config.schema) && !fed->has_calibrated)
+            start_task(fed, TASK_CALIBRATE);
+        else
+            lifecycle_finish(&fed->life, EXIT_DONE, "done");
         return;
     }
     if ((run->save_every > 0 && fed->life.step % run->save_every == 0) ||
         save_clock_is_due(&fed->save_clock, fed->life.members.now, 0))
         save(fed);
-    start_task(fed, fed->config.has_statistics ? TASK_TRAIN : TASK_STATISTICS);
+    if (fed->config.has_statistics)
+        start_task(fed, TASK_TRAIN);
+    else
+        start_task(fed, fed->has_located ? TASK_HISTOGRAMS : TASK_STATISTICS);
 }
 
 void round_advance(void *job)
@@ -500,6 +563,10 @@ void round_interrupt(void *job, enum exit_code code, const char *text)
     if (code == EXIT_NODES && fed->sites.shortage[0])
         text_append(fed->end_text, sizeof fed->end_text, "; secure sums hold only whole groups; %s",
                     fed->sites.shortage);
+    if (fed->life.step > 0 && nn_schema_has_log_targets(fed->config.schema))
+        text_append(fed->end_text, sizeof fed->end_text,
+                    "; until the run has finished, it predicts below the mean of a target in "
+                    "data.columns.log");
     if (fed->life.phase == LIFECYCLE_GATHER)
         lifecycle_finish(&fed->life, code, text);
     else if (code == EXIT_STOPPED)

@@ -18,11 +18,13 @@ struct federation {
     struct federated_setup description; /* decoded from it */
     size_t recorded_groups_len;
     bool has_new_groups; /* in this step, so it is not known yet whether they could be written */
-    char *schema;        /* JSON; NULL until the first round */
+    char *schema;        /* JSON, as it is sent; complete from the first round on */
 
     size_t parameters;
     float *weights, *optimizer, *best_weights;
-    double *sums;
+    double *sums;        /* of the last task that has any */
+    bool has_located;    /* the statistics are there, and the histograms are not */
+    bool has_calibrated; /* the targets in data.columns.log have their factors */
     struct scores scores;
 
     enum federated_task task;
@@ -31,6 +33,8 @@ struct federation {
     struct {     /* written by the compute thread */
         int err; /* enum secagg_err */
         bool diverged;
+        bool has_fitted; /* the schema to the histograms */
+        struct nn_notes notes;
         char hash[COMMIT_HASH_TEXT];
         uint8_t run_hash[FEDERATED_DIGEST_LEN]; /* of a run that resumes after the last round */
     } outcome;
@@ -47,6 +51,9 @@ struct federation {
     enum exit_code end_code;                  /* EXIT_DONE: the run has not been interrupted */
     char end_text[ACTION_TEXT_MAX];
 };
+
+/* The length of federation.sums in a task. */
+size_t round_sum_count(const struct federation *fed, enum federated_task task);
 
 bool round_is_evaluated(const struct federation *fed, uint64_t step);
 

@@ -58,9 +58,12 @@ static bool write_model(struct result *result, const struct session *session, co
                         uint64_t step)
 {
     const struct setup *setup = &session->setup;
-    const bool calibrates = setup->train && nn_schema_has_log_targets(setup->schema);
-    char *calibrated = calibrates ? calibration_fit(setup, result->weights) : NULL;
+    const bool calibrates = nn_schema_has_log_targets(setup->schema);
+    char *calibrated = NULL;
 
+    if (calibrates) /* the sites of a federated run have given the schema its factors */
+        calibrated = setup->is_federated ? nn_schema_json(setup->schema)
+                                         : calibration_fit(setup, result->weights);
     if (calibrates && !calibrated) {
         text_format(result->why, sizeof result->why, "not enough memory to save the model");
         return false;

@@ -2,12 +2,7 @@
 #ifndef COORDINATOR_SETUP_CALIBRATION_H
 #define COORDINATOR_SETUP_CALIBRATION_H
 
-/*
- * DESIGN: a model that is trained on the logarithm of a target predicts a typical value, which is
- * below the mean.  One factor for each such target makes the predictions add up to the true total.
- * It is the ratio of the two sums, which assumes nothing about the errors; exp(variance / 2) would
- * be far too large for a target with zeros.  The weights stay as they are.
- */
+/* Fits the factors of nn/internal/log_factor.h to the data of this machine. */
 
 #include <coordinator/setup/setup.h>
 

@@ -177,20 +177,33 @@ bool data_defaults_need_standardizing(const struct nn_dataset *samples,
                                       const struct nn_model *model)
 {
     const enum nn_element element = nn_dataset_element(samples);
+    const struct range none = {HUGE_VAL, 0};
+    const struct range inputs = element == NN_U8 ? none : measure_sizes(samples, false);
+    const struct range targets =
+        nn_dataset_targets(samples) > 0 ? measure_sizes(samples, true) : none;
+    const struct nn_value_sizes sizes = {
+        .input_min = inputs.low,
+        .input_max = inputs.high,
+        .target_min = targets.low,
+        .target_max = targets.high,
+        .span = input_would_vanish(samples, loading_scale(0, element)) ? 0 : HUGE_VAL,
+        .has_bytes = element == NN_U8};
 
-    if (nn_dataset_targets(samples) > 0 && nn_model_loss(model) != NN_BCE) {
-        const struct range targets = measure_sizes(samples, true);
+    return data_defaults_sizes_need_standardizing(&sizes, model);
+}
 
-        if (targets.high > size_max || targets.low < target_size_min)
-            return true;
-    }
-    if (input_would_vanish(samples, loading_scale(0, element)))
-        return true;
-    if (element == NN_U8)
-        return false;
-    const struct range inputs = measure_sizes(samples, false);
+bool data_defaults_sizes_need_standardizing(const struct nn_value_sizes *sizes,
+                                            const struct nn_model *model)
+{
+    const bool has_odd_targets =
+        sizes->target_max > size_max || sizes->target_min < target_size_min;
     const bool has_columns = nn_model_shape(model).height == 1; /* pixels share one scale */
+    const bool has_uneven_inputs =
+        has_columns && sizes->input_max > 1 && sizes->input_max > SCALES_APART * sizes->input_min;
 
-    return inputs.high > size_max ||
-           (has_columns && inputs.high > 1 && inputs.high > SCALES_APART * inputs.low);
+    if (has_odd_targets && nn_model_loss(model) != NN_BCE)
+        return true;
+    if (input_span_is_small(sizes->span * loading_scale(0, sizes->has_bytes ? NN_U8 : NN_F32)))
+        return true;
+    return !sizes->has_bytes && (sizes->input_max > size_max || has_uneven_inputs);
 }

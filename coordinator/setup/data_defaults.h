@@ -9,6 +9,7 @@
  */
 
 #include <coordinator/setup/setup.h>
+#include <nn/internal/site_data.h>
 
 /* For a run that uses these weights.  saved: their preprocessing, or NULL. */
 void data_defaults_follow_weights(struct config *config, const char *weights,
@@ -26,5 +27,9 @@ int data_defaults_choose_pixels(struct config *config, const struct nn_source *s
 /* Whether these samples, which are not standardized, have values that are hard to learn from. */
 bool data_defaults_need_standardizing(const struct nn_dataset *samples,
                                       const struct nn_model *model);
+
+/* The same decision, for samples that are elsewhere. */
+bool data_defaults_sizes_need_standardizing(const struct nn_value_sizes *sizes,
+                                            const struct nn_model *model);
 
 #endif

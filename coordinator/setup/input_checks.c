@@ -45,6 +45,11 @@ static struct range measure_values(const struct nn_dataset *data, double enough)
     return (struct range){(double)low, (double)high};
 }
 
+bool input_span_is_small(double span)
+{
+    return span < span_min;
+}
+
 bool input_would_vanish(const struct nn_dataset *samples, double factor)
 {
     const double enough = span_min / factor;

@@ -2,6 +2,7 @@
 #include <coordinator/setup/template.h>
 
 #include <cluster/proto/federated.h>
+#include <cluster/util/text.h>
 #include <coordinator/setup/data_defaults.h>
 #include <coordinator/setup/datasets.h>
 #include <coordinator/setup/messages.h>
@@ -10,13 +11,12 @@
 
 bool template_has_targets(const struct setup *setup)
 {
-    const struct config *config = &setup->config;
+    return config_has_targets(&setup->config.data.train);
+}
 
-    if (config_samples(&config->data.train)[0])
-        return config_has_targets(&config->data.train);
-    if (config_samples(&config->data.test)[0])
-        return config_has_targets(&config->data.test);
-    return !config->train.federated.classes[0] && nn_model_loss(setup->model) != NN_CROSS_ENTROPY;
+bool template_leaves_standardizing(const struct setup *setup)
+{
+    return setup->config.open.standardize && !setup->config.data.standardize;
 }
 
 struct nn_digest template_digest(const struct setup *setup)
@@ -46,6 +46,11 @@ static int declare(struct setup *setup, struct nn_error *error)
     struct nn_data data;
 
     options.split.fraction = 0;
+    options.ignores_distant = !setup->config.data.csv.check;
+    if (template_leaves_standardizing(setup)) {
+        options.standardize_features = true;
+        options.standardize_targets = nn_model_loss(setup->model) != NN_BCE;
+    }
     options.standardize_targets &= template_has_targets(setup);
     if (!source.path[0]) {
         if (nn_schema_declare(&setup->schema, &options, setup->config.train.federated.classes,
@@ -111,6 +116,21 @@ static int open_schema(struct setup *setup, struct nn_error *error)
     return err;
 }
 
+/* Pooled rows would give a different vocabulary, and sites do not share their words. */
+static int check_vocabulary(const struct setup *setup, struct nn_error *error)
+{
+    const char *column = nn_schema_vocabulary_column(setup->schema);
+
+    if (!column || setup->schema_inherited)
+        return 0;
+    text_format(error->text, sizeof error->text,
+                "column '%.60s' needs the most frequent words or categories of all rows, which "
+                "sites do not share; add it to data.columns.drop, or start from a model that "
+                "has its vocabulary with train.init",
+                column);
+    return datasets_fail(error, "data.columns", NULL);
+}
+
 int template_open(struct setup *setup, const struct checkpoint_state *saved, struct nn_error *error)
 {
     enum { SUM_TEXT_MAX = 17 }; /* what a sum may add to the JSON */
@@ -120,11 +140,8 @@ int template_open(struct setup *setup, const struct checkpoint_state *saved, str
                    "data.test is for the eval command: the nodes evaluate on their own samples");
     if (saved)
         return reopen(setup, saved, error);
-    if (open_schema(setup, error) < 0)
+    if (open_schema(setup, error) < 0 || check_vocabulary(setup, error) < 0)
         return -1;
-    if (nn_schema_has_log_targets(setup->schema))
-        setup_note(setup, "warning: in a federated run, the predictions of a target in "
-                          "data.columns.log are typical values, which are below the mean");
     char *json = nn_schema_json(setup->schema);
     const bool fits = json && strlen(json) + nn_schema_sum_count(setup->schema) * SUM_TEXT_MAX <=
                                   FEDERATED_SCHEMA_MAX;

@@ -9,6 +9,9 @@
 
 bool template_has_targets(const struct setup *setup);
 
+/* Whether the sites' values will decide data.standardize.  Until then, the schema standardizes. */
+bool template_leaves_standardizing(const struct setup *setup);
+
 /* Fills setup->schema, and schema_json if its statistics are known too.  saved: the checkpoint to
  * resume from, or NULL.  Errors as in datasets.h. */
 int template_open(struct setup *setup, const struct checkpoint_state *saved,

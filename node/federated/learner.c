@@ -2,6 +2,8 @@
 #include <node/federated/learner.h>
 
 #include <cluster/util/text.h>
+#include <nn/internal/log_factor.h>
+#include <nn/internal/schema_settings.h>
 #include <nn/tuning.h>
 #include <train/loading.h>
 #include <train/table_converter.h>
@@ -101,30 +103,69 @@ static void choose_table_reading(struct learner *learner, const struct config *o
         csv->errors_missing = false;
 }
 
-static int fail_state(struct learner *learner)
+static int fail_ledger(struct learner *learner)
 {
-    learner->refusal = (struct nn_error){.text = "the node cannot keep its group; see its log"};
+    learner->error = learner->ledger.error;
+    text_format(learner->refusal.text, sizeof learner->refusal.text, "%s", learner->ledger.refusal);
     return NN_EINVAL;
+}
+
+static int open_ledger(struct learner *learner, const char *node_name)
+{
+    const struct nn_dataset *test =
+        learner->test.samples ? learner->test.samples : learner->train.held_out;
+    const int err =
+        row_sketch_make(&learner->ledger.rows, learner->train.samples, test, learner->schema);
+
+    if (err < 0)
+        return refuse(learner, "%s",
+                      err == NN_ENOMEM ? "not enough memory to compare the rows with earlier ones"
+                                       : "the node's files changed while they were read");
+    return ledger_open(&learner->ledger, learner->offer, node_name) < 0 ? fail_ledger(learner) : 0;
 }
 
 static int read_group(struct learner *learner, const struct node_config *config)
 {
     struct offer *offer = learner->offer;
-    char *why = learner->error.text;
-    const size_t cap = sizeof learner->error.text;
 
     if (config->offers->secure_min == 0)
         return 0;
-    if (config->offers->has_state_dir &&
-        (state_dir_group_path(offer, learner->group_path, why, cap) < 0 ||
-         state_dir_read_group(offer, config->worker.name, why, cap) < 0))
-        return fail_state(learner);
+    if (config->offers->has_state_dir && open_ledger(learner, config->worker.name) < 0)
+        return NN_EINVAL;
     if (!offer->group[0])
         memcpy(offer->site, config->worker.name, sizeof offer->site);
     learner->ready.secure_min = (uint8_t)config->offers->secure_min;
     memcpy(learner->ready.site, offer->site, sizeof learner->ready.site);
     learner->ready.group = offer->group;
     learner->ready.group_len = (uint32_t)strlen(offer->group);
+    return 0;
+}
+
+/* Pooled images would choose their own black, white and background, but sites must agree on them.
+ */
+static int check_pixels(struct learner *learner, const struct config *own)
+{
+    const struct nn_pixels run = nn_schema_settings(learner->schema).pixels;
+    const bool lacks_levels = own->open.levels && run.white <= run.black;
+    const bool lacks_background = own->open.background && run.background == NN_BACKGROUND_WHITE;
+    struct nn_pixels best;
+
+    if (learner->sources[BODY_TRAIN].format != NN_FOLDER || !learner->starts_from_seed ||
+        !(lacks_levels || lacks_background))
+        return 0;
+    if (nn_images_choose_pixels(&best, &learner->sources[BODY_TRAIN], &learner->options,
+                                &learner->error) < 0)
+        return NN_EFORMAT;
+    if (lacks_levels && best.white > best.black) {
+        refuse(learner, "the node's images have more than 8 bits, so the run must set "
+                        "data.image.black and data.image.white");
+        text_append(learner->error.text, sizeof learner->error.text, "; %g and %g suit them",
+                    best.black, best.white);
+        return NN_EINVAL;
+    }
+    if (lacks_background && best.background != NN_BACKGROUND_WHITE)
+        return refuse(learner, "some of the node's transparent images would vanish on white, so "
+                               "the run must set data.image.background");
     return 0;
 }
 
@@ -189,7 +230,7 @@ static int read_files(struct learner *learner, struct offers *offers)
     if (!learner->test.samples)
         learner->options.split =
             (struct nn_split){learner->settings.validation, engine->welcome.seed};
-    if (read_set(learner, offers, BODY_TRAIN) < 0)
+    if (read_set(learner, offers, BODY_TRAIN) < 0 || check_pixels(learner, &offers->config) < 0)
         return NN_EFORMAT;
     engine->train = learner->train.samples;
     engine->test = learner->test.samples ? learner->test.samples : learner->train.held_out;
@@ -252,6 +293,16 @@ int learner_open(struct learner *learner, const struct node_config *config,
     return check_rules(learner, config->offers);
 }
 
+static size_t sum_count(const struct learner *learner, enum federated_task task)
+{
+    if (task == TASK_STATISTICS)
+        return nn_schema_sum_count(learner->schema);
+    if (task == TASK_HISTOGRAMS)
+        return nn_schema_bucket_count(learner->schema);
+    return task == TASK_CALIBRATE ? nn_log_factor_sum_count(nn_model_outputs(learner->engine.model))
+                                  : 0;
+}
+
 int learner_read(struct learner *learner)
 {
     const struct engine *engine = &learner->engine;
@@ -261,11 +312,16 @@ int learner_read(struct learner *learner)
     if (read_files(learner, engine->config->offers) < 0 || plan_rounds(learner) < 0 ||
         read_group(learner, engine->config) < 0)
         return NN_EINVAL;
-    const size_t digits = learner_value_count(learner, TASK_STATISTICS);
+    size_t values_max = 0, sums_max = 0;
 
-    learner->result =
-        calloc(1, federated_result_len(digits > engine->parameters ? digits : engine->parameters));
-    learner->sums = calloc(nn_schema_sum_count(learner->schema) + 1, sizeof *learner->sums);
+    for (enum federated_task task = TASK_STATISTICS; task <= TASK_CALIBRATE; task++) {
+        const size_t values = learner_value_count(learner, task), sums = sum_count(learner, task);
+
+        values_max = values > values_max ? values : values_max;
+        sums_max = sums > sums_max ? sums : sums_max;
+    }
+    learner->result = calloc(1, federated_result_len(values_max));
+    learner->sums = calloc(sums_max + 1, sizeof *learner->sums);
     learner->leaf_results =
         calloc(schedule_eval_leaves(engine->welcome.test.count) + 1, sizeof *learner->leaf_results);
     if (!learner->result || !learner->sums || !learner->leaf_results)
@@ -328,9 +384,8 @@ void learner_close(struct learner *learner)
 
 size_t learner_value_count(const struct learner *learner, enum federated_task task)
 {
-    if (task == TASK_STATISTICS)
-        return nn_schema_sum_count(learner->schema) * FEDERATED_DIGITS;
-    return task == TASK_TRAIN ? learner->engine.parameters : 0;
+    return task == TASK_TRAIN ? learner->engine.parameters
+                              : sum_count(learner, task) * federated_digits_each(task);
 }
 
 int learner_check_constants(struct learner *learner, const struct pieces *constants)
@@ -371,11 +426,11 @@ int learner_keep_group(struct learner *learner, const char *group)
 {
     struct offer *offer = learner->offer;
 
-    if (learner->ready.secure_min == 0 || offer->group[0])
+    if (learner->ready.secure_min == 0)
         return 0;
-    if (learner->group_path[0] &&
-        state_dir_write_group(offer, group, learner->error.text, sizeof learner->error.text) < 0)
-        return fail_state(learner);
+    if (learner->engine.config->offers->has_state_dir &&
+        ledger_record(&learner->ledger, offer, group) < 0)
+        return fail_ledger(learner);
     text_format(offer->group, sizeof offer->group, "%s", group);
     return 0;
 }
@@ -387,14 +442,32 @@ static void set_counters(struct learner *learner, const struct leaves_sum *sum)
     federated_put_loss(learner->result, sum->loss);
 }
 
+static int put_sums(struct learner *learner, enum federated_task task)
+{
+    federated_put_sums(task, learner->sums, sum_count(learner, task), learner->result->values);
+    set_counters(learner, &(struct leaves_sum){.samples = learner->ready.samples});
+    return 0;
+}
+
 int learner_measure(struct learner *learner)
 {
     if (nn_data_sums(&learner->train, learner->schema, learner->sums) < 0)
         return refuse(learner, "not enough memory to standardize the samples");
-    for (size_t i = 0; i < nn_schema_sum_count(learner->schema); i++)
-        federated_to_digits(learner->sums[i], learner->result->values + i * FEDERATED_DIGITS);
-    set_counters(learner, &(struct leaves_sum){.samples = learner->ready.samples});
-    return 0;
+    return put_sums(learner, TASK_STATISTICS);
+}
+
+int learner_count(struct learner *learner, const char *schema, size_t len)
+{
+    struct nn_schema *located = NULL;
+    const bool is_counted =
+        nn_schema_parse(&located, schema, len) == 0 &&
+        nn_schema_bucket_count(located) == sum_count(learner, TASK_HISTOGRAMS) &&
+        nn_data_histograms(&learner->train, located, learner->sums) == 0;
+
+    nn_schema_free(located);
+    if (!is_counted)
+        return refuse(learner, "the coordinator's preprocessing is malformed");
+    return put_sums(learner, TASK_HISTOGRAMS);
 }
 
 static int open_rounds(struct learner *learner)
@@ -418,7 +491,8 @@ int learner_preprocess(struct learner *learner, const char *schema, size_t len)
     for (size_t i = 0; err == 0 && i <= BODY_TEST && sets[i]->samples; i++)
         err = nn_data_finish(sets[i], fitted, &learner->sources[i], &learner->options,
                              &learner->error);
-    nn_schema_free(fitted);
+    nn_schema_free(learner->schema);
+    learner->schema = fitted;
     return err < 0 ? err : open_rounds(learner);
 }
 
@@ -456,4 +530,48 @@ void learner_evaluate(struct learner *learner)
         sum.correct += learner->leaf_results[i].correct;
     }
     set_counters(learner, &sum);
+}
+
+/* false: out of memory, or the samples cannot be read. */
+static bool add_predictions(struct learner *learner, const struct nn_dataset *data,
+                            bool is_held_out)
+{
+    const struct nn_model *model = learner->engine.model;
+    const struct nn_normalize normalize = replica_config_of(learner).leaves.normalize;
+    const size_t outputs = nn_model_outputs(model);
+    const uint64_t count = nn_dataset_count(data);
+    float *x = nn_floats(nn_model_inputs(model)), *targets = nn_floats(2 * outputs);
+    struct nn_scratch *scratch = NULL;
+    bool ok = x && targets && nn_scratch_open_inference(&scratch, model, 1) == 0;
+
+    for (uint64_t id = 0; ok && id < count; id++) {
+        ok = nn_dataset_gather(data, &normalize, &id, 1, x, NULL) == 0;
+        nn_infer(scratch, learner->weights, &(struct nn_batch){.x = x, .count = 1});
+        nn_dataset_gather_targets(data, &id, 1, targets);
+        memcpy(targets + outputs, nn_outputs(scratch), outputs * sizeof *targets);
+        nn_log_factor_add(learner->sums, learner->schema, is_held_out, targets, targets + outputs,
+                          outputs);
+    }
+    nn_scratch_free(scratch);
+    nn_floats_free(targets);
+    nn_floats_free(x);
+    return ok;
+}
+
+int learner_calibrate(struct learner *learner)
+{
+    const struct nn_dataset *held_out = learner->train.held_out; /* --offer-test stays a test */
+    /* The sum of their targets does not depend on the weights, so it could be subtracted. */
+    const bool are_apart = learner->engine.test && !learner->ledger.is_test_close;
+    const size_t count = sum_count(learner, TASK_CALIBRATE);
+
+    memset(learner->sums, 0, count * sizeof *learner->sums);
+    if (!add_predictions(learner, learner->engine.train, false) ||
+        (held_out && !add_predictions(learner, held_out, are_apart)))
+        return refuse(learner, "not enough memory to predict the node's samples");
+    for (size_t i = 0; i < count; i++) {
+        if (!isfinite(learner->sums[i]))
+            return refuse(learner, "the model's predictions are not finite");
+    }
+    return put_sums(learner, TASK_CALIBRATE);
 }

@@ -10,7 +10,7 @@
 #include <cluster/proto/federated.h>
 #include <cluster/runtime/pieces.h>
 #include <nn/data.h>
-#include <node/federated/state_dir.h>
+#include <node/federated/ledger.h>
 #include <node/train/engine.h>
 
 struct learner {
@@ -21,10 +21,10 @@ struct learner {
     const char *approval;         /* the approved hash that covers it; NULL: none */
     bool starts_from_seed;
     struct offer *offer;
-    char group_path[STATE_PATH_MAX]; /* "": its group is not on disk */
+    struct ledger ledger; /* unused without a state directory, or with --require-secure 1 */
 
-    struct engine engine; /* its replica has no state, and is NULL before learner_preprocess */
-    struct nn_schema *schema;
+    struct engine engine;     /* its replica has no state, and is NULL before learner_preprocess */
+    struct nn_schema *schema; /* of FED_SETUP, and from learner_preprocess on the fitted one */
     struct nn_source sources[2]; /* by enum body_which */
     struct config_csv csv;       /* how the offered tables are read */
     struct nn_data_options options;
@@ -63,17 +63,20 @@ int learner_check_weights(struct learner *learner, uint64_t rounds);
 /* Whether --require-secure allows a sum in this group, which may be "" for none. */
 int learner_check_group(struct learner *learner, const char *group);
 
-/* Before a result leaves in that group: makes it the only one for this data. */
+/* Before a result leaves in that group: makes it the only one for this data, and records the rows.
+ */
 int learner_keep_group(struct learner *learner, const char *group);
 
-/* Each of the three tasks fills `result`.  This one must come before learner_preprocess. */
+/* Each task fills `result`.  These two must come before learner_preprocess. */
 int learner_measure(struct learner *learner);
+int learner_count(struct learner *learner, const char *schema, size_t len);
 
-/* Imputes and standardizes with the statistics of all nodes.  Once, before the other two tasks. */
+/* Imputes and standardizes with the statistics of all nodes.  Once, before the other tasks. */
 int learner_preprocess(struct learner *learner, const char *schema, size_t len);
 
 void learner_train(struct learner *learner, const struct message *task,
                    const atomic_bool *cancelled);
 void learner_evaluate(struct learner *learner);
+int learner_calibrate(struct learner *learner);
 
 #endif

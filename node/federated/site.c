@@ -125,10 +125,11 @@ static struct body_ready start(void *state)
         description_print(learner, log_line, site->uplink->out);
     memcpy(site->config->offers->logged, learner->hash, sizeof learner->hash);
     if (learner->ready.group_len > 0) {
-        actions_event(site->uplink->out, EVENT_NOTE,
-                      "summed only in its earlier group%s%s, as %s of: %s",
-                      learner->group_path[0] ? ", which is kept in " : "", learner->group_path,
-                      learner->ready.site, learner->ready.group);
+        const char *path = learner->ledger.group_path;
+
+        actions_event(
+            site->uplink->out, EVENT_NOTE, "summed only in its earlier group%s%s, as %s of: %s",
+            path[0] ? ", which is kept in " : "", path, learner->ready.site, learner->ready.group);
     }
     for (size_t i = 0; i < learner->notes.count; i++)
         actions_event(site->uplink->out, EVENT_NOTE, "%s", learner->notes.lines[i].text);
@@ -153,26 +154,42 @@ static size_t value_count(const struct site *site)
     return learner_value_count(&site->learner, (enum federated_task)site->task.fed_task.type);
 }
 
+static int run_with_weights(struct site *site)
+{
+    struct learner *learner = &site->learner;
+    const uint32_t type = site->task.fed_task.type;
+    /* The other tasks come after the training of their round. */
+    int err =
+        learner_check_weights(learner, (uint64_t)site->task.fed_task.round + (type != TASK_TRAIN));
+
+    if (err == 0 && !learner->engine.replica)
+        err = learner_preprocess(learner, site->schema.bytes, site->schema.len);
+    if (err < 0)
+        return err;
+    if (type == TASK_CALIBRATE)
+        return learner_calibrate(learner);
+    if (type == TASK_TRAIN)
+        learner_train(learner, &site->task, &site->cancelled);
+    else
+        learner_evaluate(learner);
+    return 0;
+}
+
 static void run_task(struct job *job)
 {
     struct site *site = (struct site *)job;
     struct learner *learner = &site->learner;
+    const uint32_t type = site->task.fed_task.type;
 
     site->err = learner_check_group(learner, site->group);
-    if (site->err == 0 && site->task.fed_task.type != TASK_STATISTICS) {
-        site->err = learner_check_weights(learner, (uint64_t)site->task.fed_task.round +
-                                                       (site->task.fed_task.type == TASK_EVALUATE));
-    }
     if (site->err < 0)
         return;
-    if (site->task.fed_task.type == TASK_STATISTICS)
+    if (type == TASK_STATISTICS)
         site->err = learner_measure(learner);
-    else if (!learner->engine.replica)
-        site->err = learner_preprocess(learner, site->schema.bytes, site->schema.len);
-    if (site->err == 0 && site->task.fed_task.type == TASK_TRAIN)
-        learner_train(learner, &site->task, &site->cancelled);
-    else if (site->err == 0 && site->task.fed_task.type == TASK_EVALUATE)
-        learner_evaluate(learner);
+    else if (type == TASK_HISTOGRAMS)
+        site->err = learner_count(learner, site->schema.bytes, site->schema.len);
+    else
+        site->err = run_with_weights(site);
 }
 
 static void run_mask(struct job *job)
@@ -291,10 +308,15 @@ static bool can_compute(const struct site *site, const struct message *task)
 
     if (task->fed_task.type == TASK_STATISTICS)
         return !site->schema.bytes;
+    if (task->fed_task.type == TASK_HISTOGRAMS)
+        return site->schema.bytes && !engine->replica;
+    const bool has_log_targets = nn_schema_has_log_targets(site->learner.schema);
+
     return site->schema.bytes && site->has_weights &&
            task->fed_task.round < engine->welcome.epochs &&
            (task->fed_task.type == TASK_TRAIN ||
-            (task->fed_task.type == TASK_EVALUATE && engine->test));
+            (task->fed_task.type == TASK_EVALUATE && engine->test) ||
+            (task->fed_task.type == TASK_CALIBRATE && has_log_targets));
 }
 
 static const char *open_client(struct site *site, const struct input *input)
@@ -373,9 +395,10 @@ static const char *on_piece(struct site *site, const struct input *input)
     if (status == PIECES_NO_MEMORY)
         return "not enough memory for the coordinator's message";
     if (status == PIECES_MALFORMED ||
-        (is_schema ? site->schema.bytes != NULL : site->incoming.len != weights_len))
+        (is_schema ? site->learner.engine.replica != NULL : site->incoming.len != weights_len))
         return bad_request;
     if (status == PIECES_COMPLETE && is_schema) {
+        pieces_close(&site->schema);
         site->schema = site->incoming;
         site->incoming = (struct pieces){.bytes = NULL};
     } else if (status == PIECES_COMPLETE) {

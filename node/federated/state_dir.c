@@ -5,14 +5,19 @@
 #include <cluster/util/text.h>
 
 #include <assert.h>
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { LINE_MAX_LEN = BODY_NAME_MAX + FEDERATED_GROUP_MAX + 4, PATH_DIGITS = 32 };
+enum { LINE_MAX_LEN = BODY_NAME_MAX + FEDERATED_GROUP_MAX + 4 };
+
+static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__ && sizeof(struct row_sketch) == 2184,
+              "sketches are stored as they lie in memory");
 
 static int fail(const char *path, const char *problem, char *why, size_t cap)
 {
@@ -20,7 +25,7 @@ static int fail(const char *path, const char *problem, char *why, size_t cap)
     return -1;
 }
 
-static void path_of(const char *prefix, const char *name, char path[STATE_PATH_MAX])
+void state_dir_path(const char *prefix, const char *name, char path[STATE_PATH_MAX])
 {
     static_assert(STATE_PATH_MAX == PATH_MAX, "the directory's path fits");
     path[0] = '\0';
@@ -42,25 +47,38 @@ int state_dir_open(struct offers *offers, char *why, size_t cap)
     return -1;
 }
 
-int state_dir_group_path(const struct offer *offer, char path[STATE_PATH_MAX], char *why,
-                         size_t cap)
+int state_dir_name(const struct offer *offer, char name[STATE_NAME_MAX], char *why, size_t cap)
 {
     const char *offered = offer->files[BODY_TRAIN].samples;
-    char *real = realpath(offered, NULL), name[FEDERATED_HEX_MAX];
+    char *real = realpath(offered, NULL), hex[FEDERATED_HEX_MAX];
     uint8_t digest[FEDERATED_DIGEST_LEN];
 
     if (!real)
         return fail(offered, strerror(errno), why, cap);
     federated_digest(real, strlen(real), digest);
     free(real);
-    federated_hex(digest, name);
-    name[PATH_DIGITS] = '\0';
-    path_of("group-", name, path);
+    federated_hex(digest, hex);
+    text_format(name, STATE_NAME_MAX, "%.*s", STATE_NAME_MAX - 1, hex);
     return 0;
 }
 
+int state_dir_lock(char *why, size_t cap)
+{
+    char path[STATE_PATH_MAX];
+
+    state_dir_path("sums.lock", "", path);
+    const int fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, S_IRUSR | S_IWUSR);
+
+    if (fd >= 0 && flock(fd, LOCK_EX) == 0)
+        return fd;
+    fail(path, strerror(errno), why, cap);
+    if (fd >= 0)
+        close(fd);
+    return -1;
+}
+
 /* false: the line is malformed. */
-static bool take_line(struct offer *offer, const char *name, char *line)
+static bool take_line(struct membership *out, const char *site, char *line)
 {
     char *colon = strstr(line, ": "), *end = strchr(line, '\n');
 
@@ -71,64 +89,122 @@ static bool take_line(struct offer *offer, const char *name, char *line)
 
     if (federated_group_size(group) == 0 || !federated_group_has(group, line))
         return false;
-    if (!offer->group[0] || strcmp(line, name) == 0) {
-        text_format(offer->site, sizeof offer->site, "%s", line);
-        text_format(offer->group, sizeof offer->group, "%s", group.names);
+    if (!out->group[0] || strcmp(line, site) == 0) {
+        text_format(out->site, sizeof out->site, "%s", line);
+        text_format(out->group, sizeof out->group, "%s", group.names);
+        out->has_given_name = strcmp(line, site) == 0;
     }
     return true;
 }
 
-int state_dir_read_group(struct offer *offer, const char *name, char *why, size_t cap)
+int state_dir_read_group(struct membership *out, const char *name, const char *site, char *why,
+                         size_t cap)
 {
     char path[STATE_PATH_MAX], line[LINE_MAX_LEN];
     bool is_intact = true;
 
-    if (state_dir_group_path(offer, path, why, cap) < 0)
-        return -1;
+    state_dir_path(STATE_GROUP, name, path);
     FILE *file = fopen(path, "re");
 
-    offer->group[0] = '\0';
+    *out = (struct membership){.has_given_name = false};
     if (!file)
         return errno == ENOENT ? 0 : fail(path, strerror(errno), why, cap);
     while (is_intact && fgets(line, sizeof line, file))
-        is_intact = take_line(offer, name, line);
+        is_intact = take_line(out, site, line);
     is_intact &= !ferror(file);
     fclose(file);
     return is_intact ? 0 : fail(path, "damaged; expected lines like 'b: a b c'", why, cap);
 }
 
-static int append(const char *path, const char *line, bool is_durable, char *why, size_t cap)
+static int visit_file(const char *name, state_dir_visitor *visit, void *context, char *why,
+                      size_t cap)
+{
+    char path[STATE_PATH_MAX];
+    struct row_sketch sketch;
+    size_t len = sizeof sketch;
+    int err = 0;
+
+    state_dir_path(STATE_ROWS, name, path);
+    FILE *file = fopen(path, "re");
+
+    if (!file)
+        return fail(path, strerror(errno), why, cap);
+    while (err == 0 && len == sizeof sketch) {
+        len = fread(&sketch, 1, sizeof sketch, file);
+        if (len == sizeof sketch)
+            err = visit(context, name, &sketch);
+        else if (len > 0 || ferror(file))
+            err = fail(path, "damaged; it ends within a record", why, cap);
+    }
+    fclose(file);
+    return err;
+}
+
+int state_dir_visit_rows(state_dir_visitor *visit, void *context, char *why, size_t cap)
+{
+    char path[STATE_PATH_MAX];
+    struct dirent **entries;
+    int err = 0;
+
+    state_dir_path("", "", path);
+    const int count = scandir(path, &entries, NULL, alphasort);
+
+    if (count < 0)
+        return fail(path, strerror(errno), why, cap);
+    for (int i = 0; i < count; i++) {
+        const char *file = entries[i]->d_name;
+
+        if (err == 0 && strncmp(file, STATE_ROWS, strlen(STATE_ROWS)) == 0)
+            err = visit_file(file + strlen(STATE_ROWS), visit, context, why, cap);
+        free(entries[i]);
+    }
+    free(entries);
+    return err;
+}
+
+static int append(const char *path, const void *bytes, size_t len, bool is_durable, char *why,
+                  size_t cap)
 {
     const int fd = open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, S_IRUSR | S_IWUSR);
-    const size_t len = strlen(line);
     int err = 0;
 
     if (fd < 0)
         return fail(path, strerror(errno), why, cap);
+    const off_t old_len = lseek(fd, 0, SEEK_END);
+
     errno = ENOSPC; /* for a short write */
-    if (write(fd, line, len) != (ssize_t)len || (is_durable && fsync(fd) < 0))
+    if (write(fd, bytes, len) != (ssize_t)len || (is_durable && fsync(fd) < 0))
         err = fail(path, strerror(errno), why, cap);
+    if (err < 0 && is_durable && ftruncate(fd, old_len) < 0)
+        text_append(why, cap, "; it may now end within a record");
     close(fd);
     return err;
 }
 
-int state_dir_write_group(const struct offer *offer, const char *group, char *why, size_t cap)
+int state_dir_write_group(const char *name, const struct membership *own, char *why, size_t cap)
 {
     char path[STATE_PATH_MAX], line[LINE_MAX_LEN];
 
-    if (state_dir_group_path(offer, path, why, cap) < 0)
-        return -1;
-    snprintf(line, sizeof line, "%s: %s\n", offer->site, group);
-    return append(path, line, true, why, cap);
+    state_dir_path(STATE_GROUP, name, path);
+    snprintf(line, sizeof line, "%s: %s\n", own->site, own->group);
+    return append(path, line, strlen(line), true, why, cap);
+}
+
+int state_dir_write_rows(const char *name, const struct row_sketch *sketch, char *why, size_t cap)
+{
+    char path[STATE_PATH_MAX];
+
+    state_dir_path(STATE_ROWS, name, path);
+    return append(path, sketch, sizeof *sketch, true, why, cap);
 }
 
 int state_dir_write_saved(const struct saved_run *run, char *why, size_t cap)
 {
     char path[STATE_PATH_MAX], line[FEDERATED_HEX_MAX + 1];
 
-    path_of("saved-", run->approved, path);
+    state_dir_path("saved-", run->approved, path);
     snprintf(line, sizeof line, "%s\n", run->resumed);
-    return append(path, line, false, why, cap);
+    return append(path, line, strlen(line), false, why, cap);
 }
 
 bool state_dir_has_saved(const char *approved, const char *resumed)
@@ -136,7 +212,7 @@ bool state_dir_has_saved(const char *approved, const char *resumed)
     char path[STATE_PATH_MAX], line[2 * FEDERATED_HEX_MAX];
     bool is_found = false;
 
-    path_of("saved-", approved, path);
+    state_dir_path("saved-", approved, path);
     FILE *file = fopen(path, "re");
 
     if (!file)

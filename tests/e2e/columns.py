@@ -240,10 +240,19 @@ def on_nodes():
                         "train": {"strategy": "federated", "epochs": 10, "batch": 16, "checkpoint_every": 0,
                                   "optimizer": {"name": "adam", "lr": 0.003}, "federated": {"aggregation": "plain"}}}
         place.write()
+        error = place.train("bad", "--listen", "127.0.0.1:0", expect=2)[1]
+        assert "column 'note' needs the most frequent words" in error, error
+        federate(place, "words", offers, "--set", f"train.init={alone.dir.resolve()}/model.safetensors")
+        assert preprocessing(place, "words")["features"] == alone.schema["features"]
+        words = next(column for column in alone.schema["columns"] if column["role"] == "text")
+        place.config["model"]["input"][0] -= len(words["categories"])
+        place.config["data"]["columns"] |= {"text": [], "drop": ["note"]}
+        place.write()
         federate(place, "fed", offers)
         doses = np.concatenate([site["dose"] for site in sites])
-        known = doses[doses != -999]
-        np.testing.assert_allclose(preprocessing(place, "fed")["features"][0], [known.mean(), known.std()], 1e-4)
+        low, median, high = np.percentile(doses[doses != -999], [25, 50, 75])
+        scale = (high - low) / 1.349
+        np.testing.assert_allclose(preprocessing(place, "fed")["features"][0], [median, scale], 0, scale / 10)
         assert np.mean(predictions(place, "fed", offers[0]) == sites[0]["y"]) > 0.85
 
 

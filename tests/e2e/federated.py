@@ -140,7 +140,7 @@ def secure_batch_norm():
             x = rng.normal([500, 0, 0], [100, 0.01, 0], (32 + 8 * i, 3)).astype("f4")
             np.savez(place.path / f"{i}.npz", x=x, y=(x[:, 0] > 500).astype("i4"))
         configure(place, {"input": [3], "layers": ["batch_norm", {"dense": 2}], "loss": "cross_entropy"},
-                  federated={"local_epochs": 40})
+                  {"standardize": False}, federated={"local_epochs": 40})
         offers = ["0.npz", "1.npz", "2.npz"]
         federate(place, "plain", offers)
         check("clipped" not in federate(place, "secure", offers, *SECURE), "statistics were clipped")
@@ -201,7 +201,8 @@ def unchecked_tables():
         (place.path / "template.csv").write_text("place;dose;n;outcome\nSüd;1,5;1;better\nNord;2,5;2;worse\n")
         rows = "place;dose;n;outcome\n" + "Süd;1.500;1;better\nNord;2.250;2;worse\n" * 4 + "Gesamt;15.000;12;worse\n"
         (place.path / "site.csv").write_text(rows, "cp1252")
-        configure(place, linear([2], 2), {"train": {"table": "template.csv"}, "columns": {"drop": ["place"]},
+        configure(place, linear([2], 2), {"train": {"table": "template.csv"},
+                                          "columns": {"drop": ["place"], "encoding": "basic"},
                                           "csv": {"check": False, "layout": "detect"}})
         run, port = listen(place, "run", 1)
         error = finish(join(place, port, ["site.csv"])[0], 3)[1]
@@ -223,20 +224,60 @@ def own_decimal_mark():
     with Place(train=1, test=1, epochs=1) as place:
         (place.path / "template.csv").write_text("dose;outcome\n1,5;better\n2,5;worse\n")
         (place.path / "site.csv").write_text("dose;outcome\n" + "1.500;better\n2.250;worse\n" * 4)
-        configure(place, linear([1], 2), {"train": {"table": "template.csv"}})
+        configure(place, linear([1], 2), {"train": {"table": "template.csv"}, "columns": {"encoding": "basic"}})
         run, port = listen(place, "run", 1)
         one_line(finish(join(place, port, ["site.csv"])[0], 3)[1], "is ambiguous.*--set data.csv.decimal=point")
         join(place, port, ["site.csv --set data.csv.decimal=point"])
         finish(run)
-        check(preprocessing(place, "run")["features"] == [[1.875, 0.375]], str(preprocessing(place, "run")))
+        check(preprocessing(place, "run")["features"][0][0] == 1.875, str(preprocessing(place, "run")))
+
+
+def log_targets():
+    """The factor belongs to the weights that are saved, which are not the last, and is fitted after a resume too."""
+    rng = np.random.default_rng(5)
+    with Place(train=1, test=1, epochs=ENDLESS, batch=16, optimizer={"name": "adam", "lr": 0.3}) as place:
+        x = rng.normal(size=400)
+        cost = np.exp(3 + x + rng.normal(size=400))
+        (place.path / "site.csv").write_text("x,cost\n" + "".join(f"{a},{b}\n" for a, b in zip(x, cost, strict=True)))
+        (place.path / "template.csv").write_text("x,cost\n1.5,1000\n2.5,2000\n")
+        configure(place, linear([1], 1, "mse"),
+                  {"train": {"table": "template.csv", "target": "cost"}, "columns": {"log": ["cost"]}},
+                  stop={"metric": "test_loss", "patience": 40}, checkpoint_every=1)
+        offers = ["site.csv --offer-test site.csv"]
+        run, port = listen(place, "run", 1, paced=True)
+        node, = join(place, port, offers)
+        steps_done(place, "run", 2)
+        run.terminate()
+        check("predicts below the mean" in finish(run, 4)[1], "an uncalibrated model was saved silently")
+        finish(node)
+        run = place.coordinator("resume", "run", "--listen", f"127.0.0.1:{port}")
+        wait_for(run, "0/1 nodes joined")
+        join(place, port, offers)
+        finish(run)
+        check(place.summary("run")["stopped_early"], str(place.summary("run")))
+        total = sum(map(float, predictions(place, "run", "site.csv")))
+        check(abs(total / cost.sum() - 1) < 1e-3, f"the predictions add up to {total}, not {cost.sum()}")
 
 
 def write_png(path, pixels):
     def chunk(kind, data):
         return struct.pack(">I", len(data)) + kind + data + struct.pack(">I", zlib.crc32(kind + data))
     path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_bytes(b"\x89PNG\r\n\x1a\n" + chunk(b"IHDR", struct.pack(">IIB4x", *pixels.shape, 8)) +
-                     chunk(b"IDAT", zlib.compress(np.pad(pixels, ((0, 0), (1, 0))).tobytes())) + chunk(b"IEND", b""))
+    path.write_bytes(b"\x89PNG\r\n\x1a\n" + chunk(b"IHDR", struct.pack(">IIB4x", *pixels.shape, 8 * pixels.itemsize)) +
+                     chunk(b"IDAT", zlib.compress(b"".join(b"\0" + row.tobytes() for row in pixels))) +
+                     chunk(b"IEND", b""))
+
+
+def deep_images():
+    """Pooled images of 12 bits would choose their own white."""
+    rng = np.random.default_rng(6)
+    with Place(train=1, test=1, epochs=1) as place:
+        for k in range(16):
+            write_png(place.path / "site" / "ab"[k % 2] / f"{k}.png", rng.integers(4096, size=(3, 3)).astype(">u2"))
+        configure(place, linear([1, 3, 3], 2), federated={"classes": ["a", "b"]})
+        run, port = listen(place, "unset", 1)
+        one_line(finish(join(place, port, ["site"])[0], 3)[1], "must set .*data.image.white; 0 and 4095 suit them")
+        federate(place, "run", ["site"], "--set", "data.image.white=4095")
 
 
 def image_folders():
@@ -651,4 +692,4 @@ if __name__ == "__main__":
                                            secure_batch_norm, early_stopping_follows_the_test_samples,
                                            fixed_groups, a_group_outlives_the_other, approval,
                                            approval_of_frozen_layers, private_by_default, asks_at_a_terminal,
-                                           resumes_with_groups_of_one, unchecked_tables)})
+                                           resumes_with_groups_of_one, unchecked_tables, log_targets, deep_images)})

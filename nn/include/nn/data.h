@@ -373,7 +373,8 @@ struct nn_report {
 };
 
 /* nn_data_load in two halves.  The first reads and splits, and refuses renamed columns and unknown
- * categories.  The second imputes and standardizes; only then are the samples ready. */
+ * categories.  The second takes logarithms, imputes and standardizes; only then are the samples
+ * ready. */
 int nn_data_read(struct nn_data *out, const struct nn_schema *schema,
                  const struct nn_source *source, const struct nn_data_options *options,
                  const struct nn_report *report);
@@ -386,6 +387,14 @@ int nn_data_finish(struct nn_data *data, const struct nn_schema *schema,
 size_t nn_schema_sum_count(const struct nn_schema *schema);
 int nn_data_sums(struct nn_data *data, const struct nn_schema *schema, double *sums);
 void nn_schema_fit_sums(struct nn_schema *schema, const double *sums);
+
+/* The robust encoding needs quantiles, so its sums only locate each column.  With the schema that
+ * was fitted to them, count the values in buckets, add up those of all sites, and fit it again.
+ * Other schemas have no buckets.  samples: of all those sites. */
+size_t nn_schema_bucket_count(const struct nn_schema *schema);
+int nn_data_histograms(const struct nn_data *data, const struct nn_schema *schema, double *counts);
+int nn_schema_fit_histograms(struct nn_schema *schema, const double *counts, uint64_t samples,
+                             struct nn_notes *notes);
 
 /* ---------- inspecting a table ---------- */
 

@@ -6,6 +6,7 @@
 #include "channels.h"
 #include "folder.h"
 #include "images.h"
+#include "nn/internal/site_data.h"
 #include "pixel_order.h"
 #include "ranges.h"
 #include "robust.h"
@@ -273,11 +274,28 @@ int nn_data_read(struct nn_data *out, const struct nn_schema *schema,
     return run(out, load);
 }
 
+size_t nn_site_row_width(const struct nn_dataset *data)
+{
+    return data->inputs + dataset_answers(data);
+}
+
+bool nn_site_row(const struct nn_dataset *data, uint64_t id, float *out)
+{
+    if (data->targets > 0)
+        nn_dataset_gather_targets(data, &id, 1, out + data->inputs);
+    else
+        out[data->inputs] = (float)dataset_labels(data)[id];
+    return dataset_read_floats(data, id, out);
+}
+
 /* For samples that have been sealed already. */
 static int finish_and_seal(const struct load *load, struct nn_dataset *data)
 {
-    const int err = finish(load, data);
+    const bool has_fields = load->schema->is_robust && data->element == NN_PACKED;
+    int err = has_fields ? nn_robust_take_logs(load, data) : NN_OK;
 
+    if (!err)
+        err = finish(load, data);
     return err || !data->view.means ? err : nn_load_seal(load, data);
 }
 

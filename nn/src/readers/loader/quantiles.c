@@ -15,7 +15,6 @@ enum {
 };
 
 static const double normal_quartiles = 1.349; /* deviations between the quartiles of a Gaussian */
-static const double knot_deviations = 2.5;
 
 /* Of one column after the other, which all have the same number of rows. */
 struct sample {
@@ -96,18 +95,19 @@ static void find_quartiles(struct sample *sample, bool keeps_sample, double out[
             keeps_sample ? value_at(sample, ranks[i]) : (double)sort_value_of((uint32_t)keys[i]);
 }
 
-/* If most values are the median, the scale is the mean distance of the others.  0: the column is
- * constant, or nearly so. */
-static double scale_of(const double quartiles[SORT_RANKS], const struct nn_dataset *data, size_t at)
+/* The values of a column that are not its median. */
+struct others {
+    double distance; /* their mean distance from it */
+    bool are_rare;
+};
+
+static struct others find_others(double median, const float *values, size_t rows, size_t stride)
 {
-    const double median = quartiles[1], spread = quartiles[2] - quartiles[0];
     size_t present = 0, different = 0;
     double distance = 0;
 
-    if (spread > 0)
-        return spread / normal_quartiles;
-    for (size_t row = 0; row < data->count; row++) {
-        const double value = (double)dataset_floats(data)[row * data->inputs + at];
+    for (size_t row = 0; row < rows; row++) {
+        const double value = (double)values[row * stride];
 
         if (isnan(value))
             continue;
@@ -115,9 +115,22 @@ static double scale_of(const double quartiles[SORT_RANKS], const struct nn_datas
         different += value != median;
         distance += fabs(value - median);
     }
-    if (different < DIFFERENT_MIN && different * DIFFERENT_ONE_IN < present)
-        return 0;
-    return distance / (double)different;
+    return (struct others){different > 0 ? distance / (double)different : 0,
+                           different < DIFFERENT_MIN && different * DIFFERENT_ONE_IN < present};
+}
+
+/* If most values are the median, the scale is the mean distance of the others.  0: the column is
+ * constant, or nearly so. */
+static double scale_of(const double quartiles[SORT_RANKS], const struct nn_dataset *data, size_t at)
+{
+    const double spread = quartiles[2] - quartiles[0];
+
+    if (spread > 0)
+        return spread / normal_quartiles;
+    const struct others others =
+        find_others(quartiles[1], dataset_floats(data) + at, (size_t)data->count, data->inputs);
+
+    return others.are_rare ? 0 : others.distance;
 }
 
 /* false: there are too many. */
@@ -198,23 +211,24 @@ int nn_quantiles_fit(const struct load *load, const struct nn_dataset *data)
     return err;
 }
 
-void nn_quantiles_from_moments(struct nn_schema *schema)
+int nn_quantiles_locate(struct moments *out, const float *values, size_t count)
 {
-    const struct moments *moments = schema->features.moments;
+    struct sample *sample = new_sample(count);
+    double quartiles[SORT_RANKS] = {0};
 
-    for (size_t i = 0; i < schema->names.count; i++) {
-        struct schema_column *column = &schema->columns[i];
+    *out = (struct moments){0, 0};
+    if (!sample)
+        return NN_ENOMEM;
+    draw(sample, values, 1, -INFINITY);
+    if (sample->count > 0)
+        find_quartiles(sample, false, quartiles);
+    free(sample);
+    const double spread = quartiles[2] - quartiles[0];
 
-        if (schema_width(column) == 0)
-            continue;
-        column->knot_count = 0;
-        for (size_t k = 0; column->bins > 0 && k <= column->bins; k++) {
-            const double z = knot_deviations * (2.0 * (double)k / (double)column->bins - 1);
-
-            add_knot(column, moments->mean + z * moments->deviation);
-        }
-        moments++;
-    }
+    out->mean = quartiles[1];
+    out->deviation = spread > 0 ? spread / normal_quartiles
+                                : find_others(quartiles[1], values, count, 1).distance;
+    return NN_OK;
 }
 
 double nn_quantiles_log_unit(const float *values, size_t count, size_t stride)

@@ -10,8 +10,8 @@
 /* Fits the center, scale and knots of each numeric column to the training samples. */
 int nn_quantiles_fit(const struct load *load, const struct nn_dataset *data);
 
-/* Sites pool no quantiles: spaces the knots evenly around each column's mean instead. */
-void nn_quantiles_from_moments(struct nn_schema *schema);
+/* The center and scale of one column alone.  The scale is 0 only if it is constant. */
+int nn_quantiles_locate(struct moments *out, const float *values, size_t count);
 
 /* The unit for the logarithm of `count` values, `stride` apart: a small one among those above 0.
  * 0: out of memory. */

@@ -48,6 +48,8 @@ static int take_logs(const struct load *load, const struct field *field, float *
         const double value = (double)values[row * stride];
 
         negative += value < 0;
+        if (load->mismatch) /* nn_data_read only checks the values */
+            continue;
         values[row * stride] = value < 0 ? 0 : (float)elementary_log(1 + value / column->log_unit);
     }
     if (negative > 0 && (load->fit || load->mismatch)) {
@@ -90,9 +92,32 @@ static int prepare_feature(const struct load *load, struct nn_dataset *data,
                                 (double)field->column->sentinel, row + 1, field->name);
         values[row * data->inputs] = NAN;
     }
-    return field->column->log_unit > 0
-               ? take_logs(load, field, values, (size_t)data->count, data->inputs)
-               : NN_OK;
+    return NN_OK;
+}
+
+int nn_robust_take_logs(const struct load *load, struct nn_dataset *data)
+{
+    const struct nn_schema *schema = load->schema;
+    struct layout layout;
+    int err = open_layout(&layout, load, data);
+
+    for (size_t i = 0; !err && i < layout.count; i++) {
+        const struct field *field = &layout.fields[i];
+
+        if (field->column->log_unit > 0)
+            err = take_logs(load, field, dataset_floats(data) + field->at, (size_t)data->count,
+                            data->inputs);
+    }
+    nn_layout_close(&layout);
+    for (size_t i = 0; !err && i < data->targets; i++) {
+        const struct field target = {.name = nn_names_at(&schema->answers, i),
+                                     .column = nn_schema_answer(schema, i)};
+
+        if (target.column && target.column->log_unit > 0)
+            err = take_logs(load, &target, dataset_targets(data) + i, (size_t)data->count,
+                            data->targets);
+    }
+    return err;
 }
 
 int nn_robust_prepare(const struct load *load, struct nn_dataset *data)
@@ -107,14 +132,8 @@ int nn_robust_prepare(const struct load *load, struct nn_dataset *data)
     for (size_t i = 0; !err && i < layout.count; i++)
         err = prepare_feature(load, data, &layout.fields[i]);
     nn_layout_close(&layout);
-    for (size_t i = 0; !err && i < data->targets; i++) {
-        const struct field target = {.name = nn_names_at(&schema->answers, i),
-                                     .column = nn_schema_answer(schema, i)};
-
-        if (target.column && target.column->log_unit > 0)
-            err = take_logs(load, &target, dataset_targets(data) + i, (size_t)data->count,
-                            data->targets);
-    }
+    if (!err)
+        err = nn_robust_take_logs(load, data);
     data->element = NN_PACKED;
     data->expanded = schema->inputs;
     return err;

@@ -18,6 +18,9 @@
  * fitted.  The dataset then has its final kind and number of inputs, but still holds fields. */
 int nn_robust_prepare(const struct load *load, struct nn_dataset *data);
 
+/* A site takes its logarithms only here, since their units come from all sites. */
+int nn_robust_take_logs(const struct load *load, struct nn_dataset *data);
+
 /* Replaces the fields with packed inputs. */
 int nn_robust_encode(const struct load *load, struct nn_dataset *data);
 

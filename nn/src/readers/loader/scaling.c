@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include "scaling.h"
 
-#include "../data/layout.h"
+#include "histograms.h"
+#include "nn/internal/site_data.h"
 #include "quantiles.h"
 #include "robust.h"
 
@@ -10,7 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SCALES_APART = 100, PROBE_ROWS = 1024, SUMS_EACH = 3 };
+enum { SCALES_APART = 100, PROBE_ROWS = 1024 };
 
 /* Floats that need not be aligned: (rows, groups, span).  A group shares its statistics. */
 struct block {
@@ -36,6 +37,7 @@ static struct block block_of_targets(const struct nn_dataset *data)
 /* Sums of distances to the first value, which stay accurate for a column with a large offset. */
 struct sums {
     double origin, count, sum, squares;
+    float low, high;
 };
 
 static void accumulate(struct sums *sums, const uint8_t *values, size_t count)
@@ -46,8 +48,12 @@ static void accumulate(struct sums *sums, const uint8_t *values, size_t count)
         memcpy(&value, values + i * sizeof value, sizeof value);
         if (isnan(value))
             continue;
-        if (sums->count == 0)
+        if (sums->count == 0) {
             sums->origin = (double)value;
+            sums->low = sums->high = value;
+        }
+        sums->low = value < sums->low ? value : sums->low;
+        sums->high = value > sums->high ? value : sums->high;
         const double distance = (double)value - sums->origin;
         sums->count++;
         sums->sum += distance;
@@ -189,15 +195,19 @@ int nn_scaling_fit(const struct load *load, struct nn_dataset *data)
     return err ? load_no_memory(load) : NN_OK;
 }
 
+/* After those of the features and targets come those of the samples' span. */
 size_t nn_schema_sum_count(const struct nn_schema *schema)
 {
-    return SUMS_EACH * (schema->features.count + schema->targets.count);
+    const size_t count = schema->features.count + schema->targets.count;
+
+    return SUMS_EACH * (count > 0 ? count + 1 : 0);
 }
 
-/* Sites have no common origin but 0. */
-static int export_sums(struct block block, double *out)
+/* Sites have no common origin but 0.  *span: from the lowest value of the block to its highest. */
+static int export_sums(struct block block, double *out, double *span)
 {
     struct sums *sums = sum_groups(block);
+    double low = HUGE_VAL, high = -HUGE_VAL;
 
     if (!sums)
         return NN_ENOMEM;
@@ -205,44 +215,33 @@ static int export_sums(struct block block, double *out)
         *out++ = at->count;
         *out++ = at->sum + at->count * at->origin;
         *out++ = at->squares + at->origin * (2 * at->sum + at->count * at->origin);
+        low = at->count > 0 && (double)at->low < low ? (double)at->low : low;
+        high = at->count > 0 && (double)at->high > high ? (double)at->high : high;
     }
+    *span = fmax(high - low, 0);
     free(sums);
     return NN_OK;
-}
-
-/* One set of sums for each feature column, from its first field. */
-static int export_field_sums(const struct nn_dataset *samples, const struct nn_schema *schema,
-                             double *out)
-{
-    double *all = calloc(samples->inputs, SUMS_EACH * sizeof *all);
-    struct layout layout;
-    int err = nn_layout_open(&layout, schema, samples->inputs);
-
-    if (!err)
-        err = all ? export_sums(block_of_samples(samples, samples->inputs), all) : NN_ENOMEM;
-    for (size_t i = 0; !err && i < layout.count; i++) {
-        if (layout.fields[i].moments)
-            memcpy(out + SUMS_EACH * i, all + SUMS_EACH * layout.fields[i].at,
-                   SUMS_EACH * sizeof *out);
-    }
-    nn_layout_close(&layout);
-    free(all);
-    return err;
 }
 
 int nn_data_sums(struct nn_data *data, const struct nn_schema *schema, double *sums)
 {
     const struct nn_dataset *samples = data->samples;
     const size_t groups = schema->features.count;
+    double *span_sums = sums + SUMS_EACH * (groups + schema->targets.count), span;
 
     memset(sums, 0, nn_schema_sum_count(schema) * sizeof *sums);
-    if (schema->is_robust && export_field_sums(samples, schema, sums))
+    if (samples->targets > 0 && samples->targets == schema->targets.count &&
+        export_sums(block_of_targets(samples), sums + SUMS_EACH * groups, &span))
         return NN_ENOMEM;
-    if (!schema->is_robust && groups > 0 && export_sums(block_of_samples(samples, groups), sums))
-        return NN_ENOMEM;
-    if (samples->targets == 0 || samples->targets != schema->targets.count)
+    if (schema->is_robust)
+        return nn_histograms_locate(samples, schema, sums);
+    if (groups == 0)
         return NN_OK;
-    return export_sums(block_of_targets(samples), sums + SUMS_EACH * groups);
+    if (export_sums(block_of_samples(samples, groups), sums, &span))
+        return NN_ENOMEM;
+    span_sums[0] = (double)samples->count;
+    span_sums[1] = (double)samples->count * span;
+    return NN_OK;
 }
 
 static void import_sums(struct scaling *scaling, const double *sums, bool is_robust)
@@ -268,9 +267,49 @@ void nn_schema_fit_sums(struct nn_schema *schema, const double *sums)
     for (size_t i = 0; i < schema->names.count; i++) { /* these were the template's */
         schema->columns[i].has_range = false;
         schema->columns[i].is_filled = false;
+        schema->columns[i].knot_count = 0;
     }
-    if (schema->is_robust)
-        nn_quantiles_from_moments(schema);
+}
+
+static void find_sizes(const double *sums, size_t count, double *min, double *max)
+{
+    *min = HUGE_VAL;
+    *max = 0;
+    for (size_t i = 0; i < count; i++, sums += SUMS_EACH) {
+        const double size = sqrt(fmax(sums[2], 0) / fmax(sums[0], 1));
+
+        *min = size > 0 ? fmin(*min, size) : *min;
+        *max = fmax(*max, size);
+    }
+}
+
+struct nn_value_sizes nn_schema_value_sizes(const struct nn_schema *schema, const double *sums)
+{
+    const double *target_sums = sums + SUMS_EACH * schema->features.count;
+    const double *span_sums = target_sums + SUMS_EACH * schema->targets.count;
+    struct nn_value_sizes sizes = {.span = span_sums[1] / fmax(span_sums[0], 1),
+                                   .has_bytes = schema->bytes};
+
+    find_sizes(sums, schema->features.count, &sizes.input_min, &sizes.input_max);
+    find_sizes(target_sums, schema->targets.count, &sizes.target_min, &sizes.target_max);
+    return sizes;
+}
+
+void nn_schema_stop_standardizing(struct nn_schema *schema)
+{
+    set_deviations(&schema->features, false);
+    if (schema->names.count == 0) /* only a table has missing values, which take the means */
+        schema->features.count = 0;
+    schema->targets.count = 0;
+}
+
+const char *nn_schema_vocabulary_column(const struct nn_schema *schema)
+{
+    for (size_t i = 0; i < schema->names.count; i++) {
+        if (schema->columns[i].role == ROLE_TEXT || schema->columns[i].is_open)
+            return nn_names_at(&schema->names, i);
+    }
+    return NULL;
 }
 
 static float transformed(float value, const struct moments *moments)

@@ -1,0 +1,287 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: MIT
+"""federated_oracles.py PROPERTY FIRST_SEED COUNT: generated federated runs, with the default protection.
+
+pooled   A run prepares its data and predicts as the same run on the pooled data does.
+sums     No two sums that a site enters differ by one site or by a few rows.
+"""
+
+import collections
+import csv
+import json
+import os
+import re
+import struct
+import sys
+
+import numpy as np
+from gradwire import Place, check, finish, listen, wait_for, wait_until
+
+SITES = 3
+ROWS_APART = 20  # by which two sums must differ
+COLUMNS = {
+    "plain": lambda z, rng: 2 * z,
+    "large": lambda z, rng: 50000 + 15000 * z,
+    "small": lambda z, rng: z / 5000,
+    "offset": lambda z, rng: 2020 + 3 * z,
+    "skewed": lambda z, rng: np.exp(2 * z) / 100,
+    "outliers": lambda z, rng: np.where(rng.random(len(z)) < 0.01, 1e6, 70 + 10 * z),
+    "flag": lambda z, rng: 1.0 * (z > 1),
+    "rating": lambda z, rng: np.clip(np.round(3 + z), 1, 5),
+}
+TARGETS = {
+    "class": lambda signal, noise: (signal > 0).astype(int),
+    "plain": lambda signal, noise: signal + noise / 5,
+    "large": lambda signal, noise: 300000 + 80000 * (signal + noise / 5),
+    "log": lambda signal, noise: np.exp(4 + 0.7 * signal + 0.8 * noise),
+    "log with zeros": lambda signal, noise: np.maximum(np.exp(0.7 * signal + 0.8 * noise) - 0.3, 0) / 1000,
+}
+
+
+def write_table(path, header, rows, separator=","):
+    with open(path, "w", newline="") as file:
+        csv.writer(file, delimiter=separator).writerows([header, *rows])
+
+
+def start_site(place, port, idx, offer, name=None):
+    """Each site has a state directory of its own, but for the secret behind the run's key."""
+    state = {"XDG_STATE_HOME": str(place.path / f"state{idx}")}
+    words = ("--name", name or f"site{idx}", "--approve", "any", "--offer", offer)
+    return place.node(port, *words, env=os.environ | state)
+
+
+def share_key(place):
+    finish(place.coordinator("keygen", "key"))
+    os.environ["GRADWIRE_KEY_FILE"] = str(place.path / "key")
+
+
+# ---------- the pooled data as oracle ----------
+
+
+def saved_schema(place, run):
+    content = (place.path / run / "model.safetensors").read_bytes()
+    header = json.loads(content[8 : 8 + struct.unpack("<Q", content[:8])[0]])
+    return json.loads(header["__metadata__"]["preprocessing"])
+
+
+def compare_schemas(pooled, federated, is_robust):
+    """Quantiles come from buckets of a sixteenth of a scale, and the other statistics are exact."""
+    for key in ("inputs", "classes", "version"):
+        check(federated[key] == pooled[key] or not federated[key], f"{key}: {federated[key]}, not {pooled[key]}")
+    units = [
+        (ours["log"], theirs["log"])
+        for ours, theirs in zip(federated["columns"], pooled["columns"], strict=True)
+        if "log" in theirs
+    ]
+    check(all(0.5 < ours / theirs < 2 for ours, theirs in units), f"units of logarithms: {units}")
+    columns = {
+        key: [column for column in pooled["columns"] if (column["role"] == "answer") == (key == "targets")]
+        for key in ("features", "targets")
+    }
+    for key in columns:
+        for idx, (ours, theirs) in enumerate(zip(federated[key], pooled[key], strict=True)):
+            column = columns[key][idx] if is_robust else {}
+            tolerance = 0.15 if is_robust and (key == "features" or "log" in column) else 1e-4
+            has_center = "log" in column or abs(ours[0] - theirs[0]) <= tolerance * (theirs[1] or abs(theirs[0]) + 1)
+            check(has_center and abs(ours[1] - theirs[1]) <= tolerance * theirs[1], f"{key}: {ours}, not {theirs}")
+    for ours, theirs in zip(federated["columns"], pooled["columns"], strict=True):
+        for key in ("categories", "common", "filled") if is_robust else ():
+            check(ours.get(key) == theirs.get(key), f"{ours}, not {theirs}")
+        if is_robust and "range" in theirs and "log" not in theirs:
+            low, high = theirs["range"]
+            check(np.allclose(ours["range"], theirs["range"], 0, (high - low) / 2), f"{ours}, not {theirs}")
+        if len(theirs.get("knots", ())) in range(1, 6):
+            check(ours["knots"] == theirs["knots"], f"{ours}, not {theirs}")
+
+
+def predict(place, run, samples):
+    finish(place.coordinator("predict", run, samples, "-o", f"{run}.csv"))
+    return np.array([float(row["prediction"]) for row in csv.DictReader((place.path / f"{run}.csv").open())])
+
+
+def compare_predictions(target, pooled, federated, truth):
+    if target == "class":
+        scores = [np.mean(predicted == truth) for predicted in (pooled, federated)]
+    elif target.startswith("log"):
+        check(abs(federated.sum() / pooled.sum() - 1) < 0.1, f"totals: {federated.sum()}, not {pooled.sum()}")
+        scores = [np.corrcoef(np.sqrt(predicted), np.sqrt(truth))[0, 1] for predicted in (pooled, federated)]
+    else:
+        scores = [1 - np.mean((predicted - truth) ** 2) / truth.var() for predicted in (pooled, federated)]
+    check(scores[1] > scores[0] - 0.05, f"the score is {scores[1]}, not {scores[0]}")
+
+
+def write_case(place, form, target, kinds, parts):
+    """Returns the data of the pooled run and of the federated one, and the number of inputs."""
+    if form == "arrays":
+        for name, (x, y) in parts.items():
+            np.savez(place.path / f"{name}.npz", x=x.astype("f4"), y=y)
+        return {"train": {"images": "all.npz", "labels" if target == "class" else "targets": "all.npz"}}, {}, len(kinds)
+    header = [*kinds, "y", "ward"]
+    for name, (x, y) in parts.items():
+        cells = [
+            ["" if np.isnan(value) else f"{value:.6g}" for value in (*row, answer)]
+            for row, answer in zip(x, y, strict=True)
+        ]
+        wards = np.where(np.arange(len(y)) % 5 == 0, "east", "west")  # unlike the template's, mostly west
+        write_table(place.path / f"{name}.csv", header, [[*row, ward] for row, ward in zip(cells, wards, strict=True)])
+    made_up = [[*[1.5 + i] * len(kinds), i % 2, "east" if i else "west"] for i in range(4)]
+    write_table(place.path / "template.csv", header, made_up)
+    columns = {"encoding": form}
+    if form == "robust":
+        columns |= {"log": [*({"skewed"} & set(kinds)), *["y"] * target.startswith("log")]}
+        columns |= {"binned": [kinds[-1]], "bins": 8}
+    answer = {"label" if target == "class" else "target": "y"}
+    pooled, federated = (
+        {"train": {"table": f"{name}.csv", **answer}, "columns": columns} for name in ("all", "template")
+    )
+    return pooled, federated, len(kinds) + (8 + 2 if form == "robust" else 1)
+
+
+def pooled_case(seed):
+    rng = np.random.default_rng(seed)
+    form = ("robust", "arrays", "robust", "basic")[seed % 4]
+    target = str(rng.choice([name for name in TARGETS if name.startswith("log") == (seed % 4 == 0)]))
+    kinds = [str(kind) for kind in rng.choice(list(COLUMNS), rng.integers(1, 5), replace=False)]
+    are_alike = rng.random() < 0.7  # otherwise each site has its own range of the first column
+    print(f"seed {seed}: {form} with {kinds}, target {target}, sites alike: {are_alike}", flush=True)
+    z = rng.normal(size=(2400, len(kinds)))
+    if not are_alike:
+        z[:1800] = z[np.argsort(z[:1800, 0])]
+    x = np.column_stack([COLUMNS[kind](column, rng) for kind, column in zip(kinds, z.T, strict=True)])
+    if form != "arrays":
+        x[::17, 0] = np.nan
+    y = TARGETS[target](z.sum(axis=1) / np.sqrt(len(kinds)), rng.normal(size=len(z)))
+    rows = {
+        "all": slice(1800),
+        "new": slice(1800, None),
+        "0": slice(400),
+        "1": slice(400, 1000),
+        "2": slice(1000, 1800),
+    }
+    suffix = ".npz" if form == "arrays" else ".csv"
+    with Place(train=1, test=1) as place:
+        share_key(place)
+        *data, inputs = write_case(place, form, target, kinds, {name: (x[at], y[at]) for name, at in rows.items()})
+        outputs, loss = (2, "cross_entropy") if target == "class" else (1, "mse")
+        model = {"input": [inputs], "layers": [{"dense": 8}, "relu", {"dense": outputs}], "loss": loss}
+        train = {"epochs": 10, "batch": 32, "optimizer": {"name": "adam", "lr": 0.01, "schedule": "cosine"}}
+        place.config = {"model": model, "data": data[0], "train": train}
+        place.write()
+        place.train("pooled", "--standalone", 0, "--threads", 1)
+        train |= {"strategy": "federated", "checkpoint_every": 0, "epochs": SITES * train["epochs"]}  # as many steps
+        place.config |= {"data": data[1], "train": train}
+        place.write()
+        run, port = listen(place, "sites", SITES)
+        for process in (*(start_site(place, port, i, f"{i}{suffix}") for i in range(SITES)), run):
+            finish(process)
+        compare_schemas(saved_schema(place, "pooled"), saved_schema(place, "sites"), form == "robust")
+        if are_alike:  # averaging costs accuracy otherwise, whatever the preparation
+            predictions = (predict(place, name, f"new{suffix}") for name in ("pooled", "sites"))
+            compare_predictions(target, *predictions, y[1800:])
+
+
+# ---------- sums that differ by little ----------
+
+HEADER = ["age", "weight", "hiv", "outcome"]
+
+
+def patients(rng, count):
+    return [
+        (
+            int(rng.integers(20, 90)),
+            round(rng.normal(75, 12), 1),
+            rng.choice(["negative", "positive"]),
+            rng.choice(["a", "b"]),
+        )
+        for _ in range(count)
+    ]
+
+
+def changed(rng, rows, count):
+    kind = rng.choice(["add", "remove", "edit"])
+    if kind == "edit":
+        return [(age, round(weight + 0.7, 1), *rest) for age, weight, *rest in rows[:count]] + rows[count:]
+    return rows + patients(rng, count) if kind == "add" else rows[count:]
+
+
+def save_anew(place, rng, name, rows):
+    """With its rows and columns in a new order, and its numbers written differently."""
+    order, digits = rng.permutation(len(HEADER)), rng.choice([1, 2, 4])
+    cells = [(age, f"{weight:.{digits}f}", *rest) for age, weight, *rest in rows]
+    shuffled = [[cells[row][i] for i in order] for row in rng.permutation(len(rows))]
+    write_table(place.path / name, [HEADER[i] for i in order], shuffled, rng.choice([",", ";", "\t"]))
+    return name
+
+
+def rows_apart(a, b):
+    a, b = collections.Counter(a), collections.Counter(b)
+    return (a - b).total() + (b - a).total()
+
+
+def try_run(place, out, offers, *words):
+    """Returns whether the first site took part."""
+    run, port = listen(place, out, SITES, *words)
+    first, *others = (start_site(place, port, i, offer) for i, offer in enumerate(offers))
+    wait_until(lambda: first.poll() is not None, "the end of the first site")
+    if first.returncode != 0:
+        check(re.search("few rows have changed.*take part again", finish(first, 3)[1]), first.log.read_text())
+        wait_for(run, "refused node=site0 .*take part again")
+        check("aggregated" not in place.events(out), place.events(out))
+    for process in (run, *others):
+        if first.returncode == 0:
+            finish(process)
+        else:
+            process.kill()
+    return first.returncode == 0
+
+
+def check_regrouping(place, rng, tables):
+    """All sites come back with other files and names, whole or halved.  They still admit no fourth site."""
+    share = rng.choice([1, 2])
+    offers = [save_anew(place, rng, f"moved{i}.csv", rows[::share]) for i, rows in enumerate(tables)]
+    offers.append(save_anew(place, rng, "fourth.csv", patients(rng, 100)))
+    run, port = listen(place, "four", SITES + 1)
+    sites = [start_site(place, port, i, offer, f"renamed{i}") for i, offer in enumerate(offers)]
+    for process in (*sites, run):
+        finish(process)
+    check(set(re.findall(r"aggregated .* nodes=(\d+)", place.events("four"))) == {"3"}, place.events("four"))
+    check((place.path / "four/groups.txt").read_text() == "site0 site1 site2\n", "the group has changed")
+
+
+def sums_case(seed):
+    rng = np.random.default_rng(seed)
+    tables = [patients(rng, int(rng.integers(300, 400))) for _ in range(SITES)]
+    with Place(train=1, test=1) as place:
+        share_key(place)
+        write_table(place.path / "template.csv", HEADER, [(30, 60.5, "negative", "a"), (60, 80.5, "positive", "b")])
+        place.config = {
+            "model": {"input": [4], "layers": [{"dense": 2}], "loss": "cross_entropy"},
+            "data": {"train": {"table": "template.csv", "label": "outcome"}},
+            "train": {"strategy": "federated", "epochs": 1},
+        }
+        place.write()
+        offers = [save_anew(place, rng, f"{i}.csv", rows) for i, rows in enumerate(tables)]
+        check(try_run(place, "first", offers), "the first run was declined")
+        summed = [tables[0]]
+        for step, count in enumerate(rng.permutation([0, 1, rng.integers(2, 10), 45])):
+            rows = changed(rng, summed[rng.integers(len(summed))], count)
+            offers[0] = save_anew(place, rng, rng.choice(["0.csv", f"export{step}.csv"]), rows)
+            gaps = [rows_apart(rows, earlier) for earlier in summed]
+            other_columns = ("--set", "data.columns.drop=hiv", "--set", "model.input=[2]")
+            words = other_columns if count < 2 and rng.random() < 0.5 else ()
+            print(f"seed {seed}: {offers[0]} differs by {gaps} rows {' '.join(words)}", flush=True)
+            took_part = try_run(place, f"run{step}", offers, *words)
+            if any(0 < gap < ROWS_APART for gap in gaps):
+                check(not took_part, "the site entered a sum that reveals a few rows")
+            elif all(gap == 0 or gap >= 2 * ROWS_APART for gap in gaps):
+                check(took_part, "the site declined without need")
+            summed += [rows] * took_part
+        check_regrouping(place, rng, [summed[0], *tables[1:]])
+        sizes = {record.stat().st_size for record in place.path.glob("state[12]/gradwire/rows-*")}
+        check(sizes and all(size % 2184 == 0 for size in sizes), f"a sketch depends on the number of rows: {sizes}")
+
+
+if __name__ == "__main__":
+    first_seed, seeds = map(int, sys.argv[2:])
+    for number in range(first_seed, first_seed + seeds):
+        {"pooled": pooled_case, "sums": sums_case}[sys.argv[1]](number)
