@@ -373,13 +373,9 @@ class Streams(Case):
 
     @forked
     def test_a_wrong_length(self):
-        result, log = logged(Sized(range(13)), batch=8, micro_batch=3, epochs=2, options={"state": None})
-        self.assertEqual(result.steps, [[*range(8)], [*range(8, 13)], [*range(100, 108)], [*range(108, 113)]])
-        assert_close(result.weights, plain(result.steps))
-        self.assertIn("ended after 13 of its 23 samples", log)
-        result, log = logged(Sized(range(30)), batch=8)
-        self.assertEqual(result.seen, list(range(COUNT)))
-        self.assertIn("more than its length of 23", log)
+        self.assertRaisesRegex(InputError, "only 13 samples .* planned for 23", elastic, Sized(range(13)), batch=8)
+        for drop_last in (False, True):
+            self.assertRaisesRegex(InputError, "more than 23", elastic, Sized(range(30)), batch=8, drop_last=drop_last)
 
     @forked
     def test_resuming_neither_repeats_nor_loses_samples(self):
@@ -453,7 +449,7 @@ class Streams(Case):
     def test_lost_work_is_yielded_again(self):
         for kept_bytes, readings in ((1 << 20, 1), (0, 2)):
             reader = mock.Mock(wraps=_stream.Reader(Shuffled(), 0, 0, 4))
-            stream = _stream.Stream(reader, 0, None, length=None, epoch_len=None, kept_bytes=kept_bytes)
+            stream = _stream.Stream(reader, 0, length=None, epoch_len=None, kept_bytes=kept_bytes)
             with contextlib.redirect_stderr(io.StringIO()):
                 first = [stream.take(range(start, start + 4)) for start in (0, 4, 8, 12)]
                 self.assertEqual([stream.take(range(start, start + 4)) for start in (4, 8, 12)], first[1:])

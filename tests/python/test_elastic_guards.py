@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Scripts that defeat the shared gradient are refused or reported on the main member, and right ones are not."""
+"""Scripts that defeat the shared gradient are refused, and right ones are not."""
 
 import contextlib
 import importlib.util
@@ -11,7 +11,7 @@ from unittest import mock
 import standin
 import torch
 from children import Child, forked
-from elastic_case import SLOW_FOR_FLOATS, GroupCase, pause_for_newcomer, wait_for
+from elastic_case import SLOW_FOR_FLOATS, GroupCase
 from gradwire import InputError
 from gradwire.torch import Elastic
 from gradwire.torch.elastic._findings import Findings
@@ -23,8 +23,8 @@ torch.manual_seed(0)
 torch.optim.SGD([torch.zeros(1)]).step()  # loads, once for all members, what optimizers import on first use
 DATA = torch.randn(64, 8)
 BATCH, LATE = 8, 11
-ANY_WARNING = "warning: "
-CHANGED, DRIFTED = "warning: .*was changed before run.step", "warning: .*drifted apart"
+ANY_WARNING = "warning: |refused: "
+CHANGED, DRIFTED = "refused: .*the gradient of .* before run.step", "refused: .*drifted apart"
 
 
 class Script:
@@ -78,6 +78,13 @@ class Script:
                     self.after_step()
         return log.getvalue()
 
+    def outcome(self, **options):
+        """Returns the refusal, or else what it has printed."""
+        try:
+            return self.elastic(**options)
+        except InputError as error:
+            return f"refused: {error}"
+
 
 def changing(change, when=lambda script: script.steps == LATE):
     class Changing(Script):
@@ -100,22 +107,23 @@ class RebuildsGradient(Script):
 
 
 class Case(GroupCase):
-    def main_log(self, script, platforms=("one", "one"), **options):
+    def outcome(self, script, platforms=("one", "one"), **options):
+        """Returns the members' refusals, or else what they have printed."""
+
         def member(platform):
             own = script()
             own.platform = platform
             with mock.patch("platform.machine", return_value=platform):
-                return own.elastic(join=address, **options), own.run.is_main
+                return own.outcome(join=address, **options)
 
         address = self.coordinator(len(platforms))
-        members = [Child(self, member, platform) for platform in platforms]
-        (log,) = (log for log, is_main in map(Child.result, members) if is_main)
-        return log
+        outcomes = [child.result() for child in [Child(self, member, platform) for platform in platforms]]
+        return "\n".join([each for each in outcomes if each.startswith("refused: ")] or outcomes)
 
 
 class Gradients(Case):
     @forked
-    def test_a_change_in_one_late_step_is_reported(self):
+    def test_a_change_in_one_late_step_is_refused(self):
         def clamp(parameters):
             for parameter in parameters:
                 parameter.grad.data.clamp_(-0.001, 0.001)
@@ -126,9 +134,9 @@ class Gradients(Case):
 
         for change in (clip, clamp, assign):
             for mode in ("auto", "sync"):
-                self.assertRegex(changing(change)().elastic(mode=mode), CHANGED)
+                self.assertRegex(changing(change)().outcome(mode=mode), CHANGED)
         one_layer = changing(lambda parameters: clip(parameters[2:]), lambda script: script.steps >= LATE)
-        self.assertRegex(one_layer().elastic(), "warning: the gradient of 2")
+        self.assertRegex(one_layer().outcome(), "the gradient of 2")
 
     @forked
     def test_right_scripts_get_no_warning(self):
@@ -145,17 +153,19 @@ class Gradients(Case):
 
         measures = changing(lambda parameters: clip(parameters, torch.inf))
         masks = changing(lambda parameters: [each.grad[0].zero_() for each in parameters])
-        for kind, micro_batch in {Constrains: 2, ClipsTheStep: 2, measures: 2, masks: 2, changing(clip): BATCH}.items():
+        decays = changing(lambda parameters: [each.grad.add_(each.data.sign(), alpha=0.1) for each in parameters], bool)
+        kinds = dict.fromkeys([Constrains, ClipsTheStep, measures, masks, decays], 2) | {changing(clip): BATCH}
+        for kind, micro_batch in kinds.items():
             script = kind()
             self.assertEqual(script.elastic(micro_batch=micro_batch), "")
             assert_close(script.model.state_dict(), kind().plain())
 
-    def test_the_main_member_reports_what_only_another_does(self):
+    def test_a_member_that_is_not_the_main_one_is_refused_too(self):
         script = changing(clip, lambda script: script.steps >= LATE and not script.is_main)
-        self.assertRegex(self.main_log(script, steps=LATE + 1), "warning: member .* reports: the gradient")
-        self.assertRegex(self.main_log(script, steps=200, mode="local", micro_batch=1), CHANGED)
+        self.assertRegex(self.outcome(script, steps=LATE + 1), CHANGED)
+        self.assertRegex(self.outcome(script, steps=200, mode="local", micro_batch=1), CHANGED)
         script.width = 6000  # Its gradient is sent during the backward pass.
-        self.assertRegex(self.main_log(script, impair=SLOW_FOR_FLOATS), CHANGED)
+        self.assertRegex(self.outcome(script, impair=SLOW_FOR_FLOATS), CHANGED)
 
     @forked
     def test_hooks_that_clip_or_step(self):
@@ -163,7 +173,7 @@ class Gradients(Case):
             script = Script()
             for parameter in script.parameters:
                 register(parameter)
-            return script.elastic()
+            return script.outcome()
 
         def descend(parameter):
             parameter.data.sub_(parameter.grad, alpha=0.01)
@@ -176,7 +186,7 @@ class Gradients(Case):
         self.assertRegex(with_hook(lambda each: each.register_hook(lambda grad: grad.clamp(-0.1, 0.1))), CHANGED)
         self.assertEqual(with_hook(lambda each: each.register_hook(lambda grad: grad / 2)), "")
         self.assertIn("optimizer in a hook", with_hook(lambda each: each.register_post_accumulate_grad_hook(descend)))
-        self.assertRaisesRegex(InputError, "optimizer.step", with_hook, fuse_optimizer)
+        self.assertRegex(with_hook(fuse_optimizer), "refused: optimizer.step")
 
     @forked
     def test_the_equal_gradients_of_an_absolute_error_are_no_clipping(self):
@@ -190,7 +200,7 @@ class Gradients(Case):
         self.assertEqual(script.elastic(micro_batch=4), "")
 
     @forked
-    def test_sam_is_reported_unless_it_sees_the_whole_step(self):
+    def test_sam_is_refused_unless_it_sees_the_whole_step(self):
         class Sam(Script):
             def after_backward(self):
                 kept = [parameter.data for parameter in self.parameters]
@@ -201,7 +211,7 @@ class Gradients(Case):
                 for parameter, values in zip(self.parameters, kept, strict=True):
                     parameter.data = values
 
-        self.assertIn("as by SAM", Sam().elastic())
+        self.assertIn("as by SAM", Sam().outcome())
         whole = Sam()
         self.assertEqual(whole.elastic(micro_batch=BATCH), "")
         assert_close(whole.model.state_dict(), Sam().plain())
@@ -211,10 +221,10 @@ class Device(Case):
     def on_device(self, script):
         return type("OnDevice", (script,), {"device": standin.DEVICE})
 
-    def test_late_clipping_and_drift_are_reported(self):
-        self.assertNotRegex(self.main_log(self.on_device(Script)), ANY_WARNING)
-        self.assertRegex(self.main_log(self.on_device(changing(clip))), CHANGED)
-        self.assertRegex(self.main_log(self.on_device(RebuildsGradient), steps=3), DRIFTED)
+    def test_late_clipping_and_drift_are_refused(self):
+        self.assertNotRegex(self.outcome(self.on_device(Script)), ANY_WARNING)
+        self.assertRegex(self.outcome(self.on_device(changing(clip))), CHANGED)
+        self.assertRegex(self.outcome(self.on_device(RebuildsGradient), steps=3), DRIFTED)
 
     @forked
     def test_watching_seldom_downloads(self):
@@ -228,7 +238,7 @@ class Device(Case):
 
 
 class Drift(Case):
-    def test_short_runs_report_it(self):
+    def test_short_runs_are_refused(self):
         class LocalStatistics(Script):
             def before_optimizer(self):
                 self.parameters[0].grad /= self.batch.square().mean(0) + 1
@@ -242,20 +252,20 @@ class Drift(Case):
                 if self.steps == LATE:
                     self.parameters[2].data[3, 5] = self.batch.mean()
 
-        self.assertRegex(self.main_log(RebuildsGradient, steps=2), DRIFTED)
-        self.assertRegex(self.main_log(LocalStatistics, steps=3, mode="auto", codec="rot6"), f"{DRIFTED}.*0.weight")
-        self.assertRegex(self.main_log(OwnNoise, ["one"] * 3), f"{DRIFTED}.*2.bias")
-        self.assertRegex(self.main_log(EditsOneValueLate), f"{DRIFTED}.*2.weight")
+        self.assertRegex(self.outcome(RebuildsGradient, steps=2), DRIFTED)
+        self.assertRegex(self.outcome(LocalStatistics, steps=3, mode="auto", codec="rot6"), f"{DRIFTED}.*0.weight")
+        self.assertRegex(self.outcome(OwnNoise, ["one"] * 3), f"{DRIFTED}.*2.bias")
+        self.assertRegex(self.outcome(EditsOneValueLate), f"{DRIFTED}.*2.weight")
 
-    def test_it_is_reported_before_the_weights_are_aligned(self):
+    def test_it_is_refused_before_the_weights_are_aligned(self):
         class Once(RebuildsGradient):
             def before_optimizer(self):
                 if self.steps == 20:
                     super().before_optimizer()
 
-        self.assertRegex(self.main_log(Once, steps=50), DRIFTED)
+        self.assertRegex(self.outcome(Once, steps=50), DRIFTED)
 
-    def test_one_that_recurs_ends_the_run(self):
+    def test_the_corrected_script_resumes(self):
         class OwnNoise(Script):
             def before_optimizer(self):
                 self.parameters[3].grad += random.SystemRandom().gauss()
@@ -282,30 +292,14 @@ class Drift(Case):
                 for parameter in self.parameters if self.platform == "other" else ():
                     parameter.grad = parameter.grad.bfloat16().float()
 
-        log = self.main_log(Rounds, ("one", "other"), steps=200)
+        log = self.outcome(Rounds, ("one", "other"), steps=200)
         self.assertNotRegex(log, ANY_WARNING)
         self.assertIn("the likely cause is rounding", log)
-        self.assertRegex(self.main_log(RebuildsGradient, ("one", "other"), steps=5), DRIFTED)
-
-    def test_a_later_main_member_reports_what_was_found_before_it_joined(self):
-        class Leaves(changing(clip)):
-            shared_steps = 0
-
-            def after_step(self):
-                self.shared_steps += self.run.members > 1
-                if self.shared_steps > 2:
-                    raise SystemExit
-                if self.steps > LATE:
-                    pause_for_newcomer("found")
-
-        options = {"steps": 300, "join": self.coordinator(1)}
-        Child(self, lambda: Leaves().elastic(name="first", **options))
-        wait_for("found")
-        self.assertIn("warning: member first reports", Child(self, lambda: Script().elastic(**options)).result())
+        self.assertRegex(self.outcome(RebuildsGradient, ("one", "other"), steps=5), DRIFTED)
 
     def test_fuzzed_findings_print_only_short_plain_lines(self):
         generator = random.Random(0)
-        words = [b"drift ", b"realigned ", b"other ", b"\n", b"\x1b[2J", b"\xff", b"x" * 2000]
+        words = [b"assigned ", b"realigned ", b"other ", b"\n", b"\x1b[2J", b"\xff", b"x" * 2000]
         for _ in range(200):
             findings, body = Findings(), b"".join(generator.choices([*words, generator.randbytes(9)], k=8))
             self.assertFalse(findings.receive(body))
@@ -391,11 +385,11 @@ class LikeOpacus(Case):
 
     def test_a_group_is_refused_even_with_one_member(self):
         for mode in (None, "local"):
-            with self.assertRaisesRegex(InputError, "epsilon would not hold; train alone"):
-                self.main_log(self.private, platforms=["one"], micro_batch=BATCH, mode=mode)
+            outcome = self.outcome(self.private, platforms=["one"], micro_batch=BATCH, mode=mode)
+            self.assertRegex(outcome, "refused: .*epsilon would not hold; train alone")
 
-    def test_such_an_optimizer_of_an_unknown_library_is_reported(self):
-        log = self.main_log(lambda: LikeOpacus.private(self, "other"), steps=3, micro_batch=4, mode="auto")
+    def test_such_an_optimizer_of_an_unknown_library_is_refused(self):
+        log = self.outcome(lambda: LikeOpacus.private(self, "other"), steps=3, micro_batch=4, mode="auto")
         self.assertRegex(log, f"{DRIFTED}.*train alone")
 
 

@@ -282,8 +282,33 @@ class Alone(GroupCase):
 
         self.assertNotIn("warning", log_of(AveragedModel, shrink, True) + log_of(copy.deepcopy, lambda *_: None))
         self.assertIn("a copy of the model changes", log_of(copy.deepcopy, shrink))
-        self.assertIn("a new ASGD", log_of(copy.deepcopy, lambda model, _: torch.optim.ASGD(model.parameters())))
+        with self.assertRaisesRegex(InputError, "a new ASGD"):
+            log_of(copy.deepcopy, lambda model, _: torch.optim.ASGD(model.parameters()))
         self.assertIn("AveragedModel is neither shared", log_of(AveragedModel, shrink))
+
+    def test_an_average_that_is_not_in_the_state_is_refused_in_a_group(self):
+        def member(join):
+            model = nn.Linear(1, 1)
+            average = AveragedModel(model)
+            with Elastic(model, torch.optim.SGD(model.parameters()), join=join, checkpoint=False) as run:
+                for _ in run.batches(torch.ones(4), batch=1):
+                    if run.step():
+                        average.update_parameters(model)
+
+        self.assertRaisesRegex(InputError, "AveragedModel is neither", Child(self, member, self.coordinator(1)).result)
+
+    @forked
+    def test_a_checkpoint_with_a_further_entry_is_refused(self):
+        def train(model):
+            with Elastic(model, torch.optim.SGD(model.parameters()), checkpoint="saved") as run:
+                for _ in run.batches(torch.ones(4), batch=1):
+                    if run.step() and run.steps == 2:
+                        raise KeyError
+
+        model = nn.Linear(1, 1)
+        model.register_state_dict_post_hook(lambda _, state, *__: state.update(further=torch.ones(1)))
+        self.assertRaises(KeyError, train, model)
+        self.assertRaisesRegex(MismatchError, "further", train, nn.Linear(1, 1))
 
     @every_step
     def test_resumes_a_periodic_checkpoint(self):
@@ -480,7 +505,7 @@ class Together(GroupCase):
         self.assertTrue(48 <= first[1] <= 64)
         self.assertEqual(torch.load("saved/final.pt")["model"]["0"].item(), 5)
 
-    def test_state_that_differs_is_named(self):
+    def test_state_that_differs_is_refused(self):
         def member(join):
             model, counters = nn.Linear(1, 1), {"seen": 0}
             with Elastic(model, torch.optim.SGD(model.parameters()), state={"counters": counters}, join=join,
@@ -490,8 +515,7 @@ class Together(GroupCase):
                     run.step()
 
         child = Child(self, member, self.coordinator(1))
-        child.result()
-        self.assertIn("warning: state['counters'] differs", child.log())
+        self.assertRaisesRegex(InputError, r"state\['counters'\] differs", child.result)
 
     @every_step
     def test_only_the_main_member_removes_checkpoints(self):

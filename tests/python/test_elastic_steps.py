@@ -21,6 +21,7 @@ from torch import nn
 from torch.nn import functional
 from torch.optim.lr_scheduler import StepLR
 from torch.testing import assert_close
+from torch.utils.checkpoint import checkpoint
 from torch.utils.data import DataLoader, TensorDataset
 
 torch.set_num_threads(1)
@@ -144,10 +145,23 @@ class Counts(Case):
         self.assertNotIn("warning", log_of(MASKED, counts=True) + log_of())
 
     @forked
-    def test_ignored_labels_need_a_count_only_where_it_changes_the_step(self):
+    def test_ignored_labels_need_a_count_only_if_the_loss_cannot_be_read(self):
+        class Hidden(torch.autograd.Function):
+            forward = backward = staticmethod(lambda _, value: value.clone())
+
         for micro_batch in (1, 2):
-            self.assertRaisesRegex(InputError, "needs a count=", elastic, MASKED, loop={"micro_batch": micro_batch})
-        model = network()
+            assert_close(elastic(MASKED, loop={"micro_batch": micro_batch}), plain(MASKED), rtol=1e-4, atol=1e-5)
+        model, original = network(), torch.autograd.backward
+        with self.assertRaisesRegex(InputError, "needs a count="), Elastic(model, sgd(model), checkpoint=False) as run:
+            for batch in run.batches(MASKED, **PASS):
+                Hidden.apply(loss_of(model, *batch)).backward()
+                run.step()
+        self.assertIs(torch.autograd.backward, original)
+        parts = nn.ModuleDict({"network": model, "criterion": nn.CrossEntropyLoss(reduction="sum")})
+        with self.assertRaisesRegex(InputError, "criterion has"), Elastic(parts, sgd(model), checkpoint=False) as run:
+            for tokens, labels in run.batches(WHOLE, **PASS):
+                Hidden.apply(parts.criterion(model(tokens).mT, labels)).backward()
+                run.step()
         with Elastic(model, sgd(model), checkpoint=False) as run:
             for _ in run.batches(MASKED, **PASS):
                 run.step()  # without a backward pass
@@ -156,6 +170,21 @@ class Counts(Case):
         assert_close(elastic(undivided, loop={"micro_batch": 8}), plain(undivided), rtol=1e-4, atol=1e-5)
         alike = TensorDataset(TOKENS, WHOLE.tensors[1].where(torch.arange(6) < 5, -100))
         assert_close(elastic(alike), plain(alike), rtol=1e-4, atol=1e-5)
+
+    @forked
+    def test_the_divisor_is_found_through_a_loss_scale_and_recomputation(self):
+        def train(reduction, is_reentrant, micro_batch):
+            model, scaler = network(), torch.amp.GradScaler("cpu", 256)
+            with Elastic(model, sgd(model), scaler=scaler, clip=5, checkpoint=False) as run:
+                for tokens, labels in run.batches(TensorDataset(*MASKED[:8]), **{**PASS, "micro_batch": micro_batch}):
+                    logits = checkpoint(model[1:], model[0](tokens), use_reentrant=is_reentrant)
+                    loss = functional.cross_entropy(logits.mT, labels, 1 + torch.arange(12.0), reduction=reduction)
+                    scaler.scale(loss).backward()
+                    run.step(loss)
+            return model.state_dict(), run.loss
+
+        for case in ("mean", True), ("sum", False):
+            assert_close(train(*case, 3), train(*case, 8), rtol=1e-4, atol=1e-5)
 
     @forked
     def test_a_count_of_0_hides_only_its_own_nan(self):
@@ -278,14 +307,12 @@ class Bits(Case):
         def constrain(model, _):
             model[1].weight.data.mul_(0.99)
 
-        cases = {"likely cause is in the script": {"optimizers": own_generator},
-                 "parameter 1.weight is changed by the forward pass": {"backward": constrain}}
+        cases = {"drifted apart": {"optimizers": own_generator},
+                 "changes the weights in each micro-batch": {"backward": constrain}}
         for message, options in cases.items():
             members = self.pair(loop={"epochs": 12}, **options)
             self.assertEqual([member.exit_code() for member in members], [0, 0])
-            logs = "".join(member.log() for member in members)
-            self.assertRegex(logs, message)
-            self.assertNotIn("hardware", logs)
+            self.assertRegex("".join(member.log() for member in members), f"InputError: .*{message}")
 
 
 class Larger(Case):
@@ -356,7 +383,7 @@ class Leftovers(Case):
         def mask(model, _):
             model[1].weight.grad[0] = model[3].weight.grad[:6] = 0
 
-        self.assertRegex(log_of(backward=mask), "warning: the gradient of 1.weight was changed")
+        self.assertNotIn("warning", log_of(backward=mask))
         assert_close(elastic(backward=mask)["weights"]["1.weight"][0], network()[1].weight[0])
 
     @forked

@@ -387,8 +387,8 @@ class Failures(Case):
         self.assertEqual(stopped.exit_code(), 4)
         shutil.copytree("b/saved", "a/saved")
         ranks = self.launched(["a", "c"], train, network(), ROWS, optimizer=Counting, checkpoint="saved")
-        self.assertEqual(len(ranks[0].result()["losses"]), 2)
-        self.assertIn("warning: this optimizer adapts", ranks[0].log())
+        for rank in ranks:
+            self.assertRaisesRegex(InputError, "train on one rank", rank.result)
         resumed = Child(self, in_directory, "b", train, network(), ROWS, "out", Counting, checkpoint="saved").result()
         whole = Child(self, train, network(), ROWS, optimizer=Counting).result()
         self.assertEqual(len(resumed["losses"]), 2)

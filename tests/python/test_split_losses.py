@@ -81,15 +81,20 @@ class Weighting(Case):
                              load_file("out/model.safetensors"))
 
     @forked
-    def test_a_changed_loss_warns_however_it_ignores_targets(self):
+    def test_a_changed_loss_matches_the_whole_batch_or_is_refused(self):
+        def in_place(outputs, targets):
+            loss = functional.cross_entropy(outputs, targets, ignore_index=0, reduction="mean")
+            loss += outputs.square().mean()
+            return loss
+
         values = TensorDataset(INPUTS, INPUTS.flatten(1)[:, :4])
-        for data, loss in (
-                (ROWS, lambda x, y: functional.nll_loss(x, y, ignore_index=0, reduction="sum") / (1 + y.bool().sum())),
-                (values, lambda x, y: 2 * guarded_mask(x, y)),
-                (values, lambda x, y: functional.mse_loss(x, y) if y[0, 0] > 0 else (x - y).square().mean())):
-            with logged() as log:
-                train(small(), data, loss=loss)
-            self.assertIn("cannot count", log.getvalue())
+        for loss in (lambda x, y: 2 * guarded_mask(x, y),
+                     lambda x, y: functional.mse_loss(x, y) if y[0, 0] > 0 else (x - y).square().mean()):
+            options = {"data": values, "loss": loss, "clip": NO_CLIP}
+            self.assert_like([train(small(), **options)], plain_loop(small(), **options),
+                             load_file("out/model.safetensors"))
+        rare = TensorDataset(INPUTS, (torch.arange(15) != 3).long())
+        self.assertRaisesRegex(InputError, "means over different things", train, small(), rare, loss=in_place)
 
     @forked
     def test_a_language_model_with_fully_masked_samples(self):
@@ -114,31 +119,19 @@ class Weighting(Case):
                 assert_close(run.state_dict(), before, rtol=0, atol=0)
             self.assertEqual(log.getvalue().count("no target counts"), 2)
 
-    def test_unshifted_labels_are_refused_and_rank_0_warns_once_of_a_loss_that_it_cannot_count(self):
-        def in_place(outputs, targets):
-            loss = functional.cross_entropy(outputs, targets, ignore_index=0, reduction="mean")
-            loss += outputs.square().mean()
-            return loss
-
-        def warnings(model, data, **options):
+    def test_unshifted_labels_are_refused(self):
+        def is_refused(data):
             try:
-                with logged() as log:
-                    train(model, data, **options)
+                train(MODELS / "qwen2", data)
             except InputError as error:
-                return "labels[:, 1:]" in str(error) and "refused"
-            return log.getvalue().count("warning: the loss ignores or weights targets")
+                return "labels[:, 1:]" in str(error)
+            return False
 
         tokens, constant = WINDOWS[:, 1:], torch.ones(15, 9, dtype=torch.long)
-        rare = TensorDataset(INPUTS, (torch.arange(15) != 3).long())
-        ranks = self.in_one_group(2, lambda _: [
-            warnings(MODELS / "qwen2", TensorDataset(tokens, tokens)),
-            warnings(MODELS / "qwen2", TensorDataset(tokens, tokens.where(torch.arange(8) > 5, -100))),
-            warnings(MODELS / "qwen2", MASKED),
-            warnings(small(), ignoring(-100), loss=lambda x, y: functional.nll_loss(x, y, reduction="none").mean()),
-            warnings(small(), rare, loss=in_place),
-            warnings(MODELS / "qwen2", torch.cat([constant[:14], WINDOWS[:1]]))])
-        self.assertEqual(ranks[0].result(), ["refused", "refused", 0, 1, 1, 0])
-        self.assertEqual(ranks[1].result(), ["refused", "refused", 0, 0, 0, 0])
+        data = [TensorDataset(tokens, tokens), TensorDataset(tokens, tokens.where(torch.arange(8) > 5, -100)), MASKED,
+                torch.cat([constant[:14], WINDOWS[:1]])]
+        for rank in self.in_one_group(2, lambda _: list(map(is_refused, data))):
+            self.assertEqual(rank.result(), [True, True, False, False])
 
 
 class BatchNorm(Case):

@@ -14,6 +14,7 @@ from unittest import mock
 
 import torch
 from children import LIMIT_S, Child, forked
+from plain_loop_cases import generate
 from ports import free_port
 from elastic_case import GroupCase, local_address, pause_for_newcomer, wait_for, watching_overlap
 from torch.nn.functional import cross_entropy
@@ -257,6 +258,18 @@ class Alone(TrainerCase):
             self.assertIn('eval_strategy is "epoch", but', child.log())
 
     @forked
+    def test_a_stream_is_refused_where_its_epochs_would_change_the_weights(self):
+        class Sized(Stream):
+            def __len__(self):
+                return 30
+
+        with self.assertRaisesRegex(InputError, 'eval_strategy is "epoch"'):
+            train(causal, {}, data=Stream(), max_steps=4, eval_strategy="epoch", save_strategy="epoch",
+                  load_best_model_at_end=True)
+        with self.assertRaisesRegex(InputError, "dataloader_drop_last"):
+            train(causal, {}, data=Sized(), dataloader_drop_last=True, **batch(4, 3))
+
+    @forked
     def test_what_cannot_work_is_refused_by_name(self):
         class GRPOTrainer(transformers.Trainer):
             pass
@@ -313,6 +326,20 @@ class Alone(TrainerCase):
         first = Child(self, device_of, "first", environment=environment)
         wait_for("first")
         self.assertEqual([Child(self, device_of, "second", environment=environment).result(), first.result()], [1, 0])
+
+
+class Generated(TrainerCase):
+    def test_generated_losses_give_the_weights_of_the_stock_loop(self):
+        """It takes the settings of the jobs on which test_plain_loop.py tests Elastic and Split."""
+        for job in map(generate, range(6)):
+            weight = None if job.class_weights is None else torch.from_numpy(job.class_weights[:2])
+            loss = torch.nn.CrossEntropyLoss(weight, reduction=job.reduction, label_smoothing=job.smoothing)
+            labels = [int(label if label < 0 else label % 2) for label in job.labels.flatten()]
+            arguments = {"kind": with_loss(loss), "labels": (labels * 2)[:27], "max_grad_norm": job.clip or 0,
+                         "learning_rate": 0.03, "num_train_epochs": 1, **batch(9, 1 + job.seed % 2)}
+            with self.subTest(str(job)):
+                stock, members = Child(self, train, classifier, **arguments), self.members(2, classifier, **arguments)
+                self.assert_same(stock.result(), *(member.result() for member in members), tolerance=1e-4)
 
 
 class Group(TrainerCase):

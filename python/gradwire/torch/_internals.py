@@ -185,6 +185,17 @@ def has_gradient_hooks(tensor: Tensor) -> bool:
     return any(getattr(tensor, name, None) for name in ("_backward_hooks", "_post_accumulate_grad_hooks"))
 
 
+def saved_by(node: Any, name: str) -> Any:
+    """An argument that a node of an autograd graph keeps for the backward pass, or None."""
+    return getattr(node, f"_saved_{name}", None)
+
+
+def shape_made_by(node: Any, number: int) -> tuple[int, ...]:
+    """The shape of one result of a node's forward function. A nested tensor has none, and counts as (-1,)."""
+    metadata = _attribute("finding a loss's divisor", node, "_input_metadata")[number]
+    return (-1,) if metadata.is_nested_tensor else tuple(metadata.shape)
+
+
 def has_step_hooks(optimizer: object) -> bool:
     return any(getattr(optimizer, name, None) for name in ("_optimizer_step_pre_hooks", "_optimizer_step_post_hooks"))
 

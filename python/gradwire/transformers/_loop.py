@@ -21,6 +21,11 @@ from ._run import Run
 from ._skipped_steps import make_up
 
 
+def _follows_evaluations(arguments: Any) -> bool:
+    """Returns whether they change the weights, through the best model, early stopping or the schedule."""
+    return bool(arguments.metric_for_best_model) or arguments.lr_scheduler_type == "reduce_lr_on_plateau"
+
+
 class Loop:
     def __init__(self, trainer: Any, run: Run, record: Record, log_save_evaluate: Callable[[int], None],
                  follow_role: Callable[[], None], *, data: Data, division: Division) -> None:
@@ -132,10 +137,17 @@ class Loop:
         if self._data.is_stream and self._run.is_in_group and not has_own_data:
             raise InputError("train_dataset is only iterable, so the members cannot share it; give each its own part "
                              "and pass own_data=True to make_elastic, or use a data set with indices")
+        has_short_batch = self._data.is_stream and has_length(loader) and len(loader.dataset) % loader.batch_size
+        if has_short_batch and arguments.dataloader_drop_last:
+            raise InputError("dataloader_drop_last cannot leave out the short last batch of an iterable data set; "
+                             "turn it off, or make the length a multiple of per_device_train_batch_size")
         for name in ("logging_strategy", "eval_strategy", "save_strategy"):
             if getattr(arguments, name) == "epoch" and (has_own_data or not has_length(loader)):
-                self._run.warn_once(name, f'{name} is "epoch", but with own_data or a data set without a length, all '
-                                    'of max_steps are one epoch; use "steps"')
+                problem = (f'{name} is "epoch", but with own_data or a data set without a length, all of max_steps are '
+                           'one epoch; use "steps"')
+                if name == "eval_strategy" and _follows_evaluations(arguments):
+                    raise InputError(problem)
+                self._run.warn_once(name, problem)
 
     def train(self) -> None:
         """The trainer has sent the first on_epoch_begin."""

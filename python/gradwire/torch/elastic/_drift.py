@@ -7,16 +7,16 @@ from numpy.typing import NDArray
 
 from .._hyperparameters import Hyperparameters
 from .._internals import version_of
-from ._comparison import ALIGNED_EVERY, Comparison
+from ._comparison import Comparison
 from ._findings import Findings
 from ._fingerprints import fingerprints, is_checked
 from ._member import Status
+from ._plateaus import plateau_schedulers
 from ._script_state import ScriptState
 from ._weights import Weights
 
 _UNCHECKED = -1.0  # in place of a fingerprint
 _LAST_STEPS = 2  # of a pass are compared, since the very last may be too short to be divided
-_RECURRENCE_STEPS = 2 * ALIGNED_EVERY  # after a drift, by when the weights have surely been aligned
 
 
 class Drift:
@@ -36,8 +36,7 @@ class Drift:
         self._assigned: list[float] | None = None  # hyperparameters that the script has not touched
         self._edited: str | None = None  # a parameter that micro-batches change
         self._is_suspicious = False  # the weights have differed, so the next step is checked too
-        self._first_drift: int | None = None  # a step, as is the next
-        self._latest_assignment: int | None = None  # for which the script has set a hyperparameter in two ways
+        self._latest_assignment: int | None = None  # a step for which the script has set a hyperparameter in two ways
 
     def _versions(self) -> list[int]:
         return [version_of(parameter) for parameter in self._weights.parameters]
@@ -73,43 +72,39 @@ class Drift:
         self.is_hashed = False
 
     def end_micro_batch(self) -> None:
-        if name := self._changed():
-            self._edited = name
-            self._warnings.once("edited", f"parameter {name} is changed by the forward pass or the script, in each "
-                                "micro-batch. So the result depends on how members divide a step, and they may have "
-                                "to fetch each other's weights. Make the change under `if run.step():` instead")
+        self._edited = self._changed() or self._edited
 
     def notes(self, step: int) -> list[float]:
         state = self._script.fingerprints().values() if is_checked(step) else [_UNCHECKED] * len(self._script.objects)
         return [*self._hyperparameters.read(), *state]
 
     def check_weights(self, step: int, probes: NDArray[np.float32]) -> None:
-        """A single drift may be a machine's fault, which the alignment repairs. One that recurs is refused."""
-        name = self._comparison.find_drifted(step, probes)
-        if not name:
-            return
-        if self._first_drift is None:
-            self._first_drift = step
-        problem = (f"the members' weights have drifted apart: after step {step}, parameter {name} differs by more than "
-                   "rounding, so the result is not that of a plain loop. The optimizer, its hooks and the script must "
-                   "change weights alike on all members: from the step's .grad and the global generators, and not "
-                   "from a member's own samples, statistics or noise. If that is not possible, train alone")
-        self._warnings.once("drift", problem)
-        if step >= self._first_drift + _RECURRENCE_STEPS:
-            self._warnings.refuse(problem)
+        if name := self._comparison.find_drifted(step, probes):
+            self._warnings.refuse(
+                f"the members' weights have drifted apart: after step {step}, parameter {name} differs by more than "
+                "rounding, so the result is not that of a plain loop. The optimizer, its hooks and the script must "
+                "change weights alike on all members: from the step's .grad and the global generators, and not "
+                "from a member's own samples, statistics or noise. If that is not possible, train alone")
 
-    def check_state(self, step: int, notes: Sequence[float], may_differ: Callable[[str], bool]) -> None:
+    def check_state(self, step: int, notes: Sequence[float], may_differ: Callable[[str], bool], *,
+                    are_own: bool) -> None:
+        """`are_own` if this member has made the notes. Another's state may also differ by rounding, or after rounds."""
         theirs = notes[len(self._hyperparameters.names):]
-        if not theirs or theirs[0] == _UNCHECKED or "state" in self._warnings:
+        if not theirs or theirs[0] == _UNCHECKED or ("state" in self._warnings and not are_own):
             return
+        cure = "Change it on every member alike, and only under `if run.step():` or between loops"
         for (name, own), first in zip(self._script.fingerprints().items(), theirs, strict=True):
-            if own != first and not may_differ(name):
-                self._warnings.once("state", f"state[{name!r}] differs between the micro-batches of step {step + 1}, "
-                                    "and only one member's is saved. Change it on every member alike, and only under "
-                                    "`if run.step():` or between loops")
+            if own == first or may_differ(name):
+                continue
+            if are_own:
+                self._warnings.refuse(f"state[{name!r}] differs between the micro-batches of step {step + 1}, so it "
+                                      f"depends on how a step is divided. {cure}")
+            else:
+                self._warnings.once("state", f"state[{name!r}] differs between the members in step {step + 1}, if only "
+                                    f"by rounding, and only one member's is saved. {cure}")
 
     def use_hyperparameters(self, step: int, notes: Sequence[float], has_computed: bool) -> None:
-        """A right script's schedulers can disagree once, on a metric that is rounded, but not in step after step."""
+        """Schedules that follow a rounded metric can disagree once, and the first micro-batch's rate then holds."""
         own, theirs = self._hyperparameters.read(), notes[:len(self._hyperparameters.names)]
         if own == theirs:
             return
@@ -119,9 +114,9 @@ class Drift:
                 problem = (f"the script set {name} to {mine:g} for step {step + 1}, but to {first:g} in the step's "
                            "first micro-batch. Compute it from run.steps, and not from a count of this member's "
                            "micro-batches")
-                if self._latest_assignment == step - 1:
+                may_be_rounding = self._comparison.is_mixed or plateau_schedulers(self._script)
+                if self._latest_assignment == step - 1 or not may_be_rounding:
                     self._warnings.refuse(problem)
-                self._warnings.once("assigned", problem)
                 self._latest_assignment = step
         self._hyperparameters.write(theirs)
 
@@ -148,7 +143,7 @@ class Drift:
         self._is_suspicious, own = True, self._comparison.platform()
         if self._edited:
             return f"the cause is that micro-batches change parameter {self._edited}"
-        if self._warnings.is_known("drift"):
+        if self._warnings.refusal:
             return "the likely cause is in the script or its optimizer, since rounding does not explain that much"
         if own != other_platform:
             return f"the likely cause is rounding: this member has {own}, and another has {other_platform}"

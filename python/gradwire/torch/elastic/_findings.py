@@ -16,7 +16,7 @@ from .._common._console import Warnings
 _MAGIC = b"findings\n"  # A stored state, which is the other kind of bulletin, begins with a length.
 _NOTE_TOPIC = "realigned"
 _REFUSAL_TOPIC = "refused"
-_TOPICS = ("assigned", "drift", "edited", "gradient", "state", _NOTE_TOPIC, _REFUSAL_TOPIC)
+_TOPICS = ("assigned", "state", _NOTE_TOPIC, _REFUSAL_TOPIC)
 _TEXT_MAX = 1000
 _RATES_TOPIC = "rates"
 _RATES_MAX = 64
@@ -56,10 +56,6 @@ class Findings(Warnings):
     def note_realignments(self, line: str) -> None:
         """Passes on a line that is no warning, since the cause may be harmless."""
         self._keep(_NOTE_TOPIC, line)
-
-    def is_known(self, topic: str) -> bool:
-        """Returns whether any member has warned of it."""
-        return topic in self._texts
 
     def share_rates(self, rates: Rates) -> None:
         self.has_news |= rates.decisions != self._rates.decisions

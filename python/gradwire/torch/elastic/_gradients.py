@@ -34,7 +34,7 @@ _PLATFORM = 1  # this one has the code that precedes the probes
 class Tally(NamedTuple):
     """What micro-batches add up besides their gradients."""
 
-    weight: float = 0  # by which the gradients were multiplied: their counts, or their shares of the samples
+    weight: float = 0  # by which the gradients were multiplied: their counts, their shares of the samples, or 1
     counted: float = 0  # micro-batches with a count
     uncounted: float = 0  # without one, but with a gradient
     masked: float = 0  # without one, in which the loss counted nothing

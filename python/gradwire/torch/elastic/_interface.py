@@ -84,7 +84,7 @@ class ElasticEngine(Elastic):
         self._options.planned_steps = planned_steps
         self._progress = display or self._progress
         self._checkpoint_parent = checkpoint_parent
-        self._writes_copies = False
+        self._writes_copies = self._reads_losses = False
         self._uncompared_lines = uncompared_lines
         self._complete_objects = complete_objects
         self._uncompared = uncompared_weights

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Finds the lines of a plain loop that go wrong once a step is divided into micro-batches."""
 import contextlib
+import itertools
 import threading
 import weakref
 from collections.abc import Callable, Mapping
@@ -13,18 +14,18 @@ from torch.optim.lr_scheduler import ReduceLROnPlateau
 from torch.optim.optimizer import register_optimizer_step_pre_hook
 
 from ...errors import InputError
-from .._common._console import Warnings
 from .._internals import has_gradient_hooks, version_of
 from .._update import Update, with_parts
-from ._fingerprints import on_host
+from ._findings import Findings
+from ._fingerprints import Sampler, is_plain, on_host
 from ._script_state import ScriptState
-from ._spot_checks import CHANGED_GRADIENT, SpotChecks
+from ._spot_checks import CHANGED_GRADIENT, SpotChecks, is_inexact
 from ._weights import Weights, optimized_by
 
 _IGNORED_LABEL = -100
 _WATCHED_MICRO_BATCHES = 8  # later ones are not worth a hook on every parameter, or waiting for a device
 _SAMPLED_MAX = 4096  # elements of a gradient, roughly
-_SAME_FACTOR = 0.02  # the rounding of bfloat16
+_SAME_WEIGHT = 1e-5  # the relative difference that normalizing again can make
 _CHANCE_TIES = 2  # so many values of a gradient may have the same size, as with two classes
 
 
@@ -47,43 +48,38 @@ def _counted_labels(batch: Any, on_devices: bool) -> set[int]:
     return set(is_counted.reshape(len(batch), -1).sum(1).tolist())
 
 
+def _identity(gradient: Tensor | None) -> tuple[int, int]:
+    return id(gradient), 0 if gradient is None else version_of(gradient)
+
+
 class _Measure(NamedTuple):
     identity: tuple[int, int]
-    norm: float
-    sampled_norm: float  # of evenly spaced elements, as are the rest
-    largest: float
-    at_largest: float  # elements, as is the next
-    nonzero: float
+    positions: Tensor  # evenly spaced, and then that of the greatest element between each two, for a sparse gradient
+    values: Tensor
 
     @classmethod
     def of(cls, gradient: Tensor) -> "_Measure":
-        """In one pass over the whole gradient, and with one wait for its device."""
-        values = gradient.detach().to_dense().reshape(-1)
-        norm = (values.dot(values).sqrt() if values.dtype == torch.float32  # several times faster
-                else torch.linalg.vector_norm(values, dtype=torch.float32 if values.itemsize < 4 else None))
-        sizes = values[::len(values) // _SAMPLED_MAX | 1].abs().float()
-        largest = sizes.max() if sizes.numel() else sizes.sum()
-        found = (norm, torch.linalg.vector_norm(sizes), largest, (sizes == largest).sum(), torch.count_nonzero(sizes))
-        (numbers,) = on_host([torch.stack([each.float() for each in found])])
-        return cls((id(gradient), version_of(gradient)), *numbers.tolist())
+        """In one pass over the whole gradient, without waiting for its device."""
+        values = gradient.detach().to_dense().resolve_conj().real.reshape(-1)
+        stride = len(values) // _SAMPLED_MAX | 1
+        positions = torch.arange(len(values) // stride, device=values.device) * stride
+        peaks = positions + values[:len(positions) * stride].view(-1, stride).argmax(1)
+        positions = torch.cat([positions, peaks])
+        return cls(_identity(gradient), positions, values[positions])
 
+    def values_in(self, tensor: Tensor) -> Tensor:
+        return tensor.detach().to_dense().resolve_conj().real.reshape(-1)[self.positions]
 
-def _is_clipping(pairs: list[tuple[_Measure, _Measure]]) -> bool:
-    """Clipping by norm shrinks gradients by one factor, often 1. Clipping by value leaves several at the limit."""
-    pairs = [(before, after) for before, after in pairs if before.sampled_norm > 0]
-    if not pairs or any(after.nonzero < before.nonzero for before, after in pairs):  # a mask
-        return False
-    if any(0 < after.largest < before.largest and after.at_largest > max(1, before.at_largest)
-           for before, after in pairs):
-        return True
-    if any(after.sampled_norm == before.sampled_norm and after.norm != before.norm for before, after in pairs):
-        return False  # a mask of elements that are not sampled
-    factors = [after.norm / before.norm for before, after in pairs if before.norm > 0]
-    return bool(factors) and max(factors) <= min(1, min(factors) * (1 + _SAME_FACTOR))
+    def limit(self) -> float | None:
+        """Returns the largest size if many values have it, as after clipping by value."""
+        sizes = self.values[:len(self.values) // 2].cpu().abs()
+        largest = float(sizes.max())
+        is_limit = _CHANCE_TIES < (sizes == largest).sum() < sizes.count_nonzero() and largest < torch.inf
+        return largest if is_limit else None
 
 
 class Leftovers:
-    def __init__(self, weights: Weights, update: Update, script: ScriptState, warnings: Warnings,
+    def __init__(self, weights: Weights, update: Update, script: ScriptState, warnings: Findings,
                  unshared: Callable[[str, str], None]) -> None:
         self._weights, self._update, self._script = weights, update, script
         self._warnings, self._unshared = warnings, unshared
@@ -94,7 +90,10 @@ class Leftovers:
         self._gradient_hooks = contextlib.ExitStack()
         self._others: weakref.WeakKeyDictionary[Optimizer, int] = weakref.WeakKeyDictionary()  # when each first ran
         self._own_positions: dict[str, Any] | None = None  # of the script's schedulers, within a step
-        self._spot_checks = SpotChecks(weights, warnings)
+        self._spot_checks = SpotChecks(weights)
+        tables = set(map(id, weights.tables))  # With max_norm, a forward pass changes the rows that it reads.
+        self._sampler = Sampler([each for each in weights.parameters if id(each) not in tables])
+        self._before_repeat: list[Tensor] = []  # of the weights, in a micro-batch that is not its step's first
         self._may_rescale = False
         self._label_counts: set[int] = set()  # of this loop's samples
         self._limits: dict[int, float] = {}  # a largest value that many have had, by the id of a parameter with hooks
@@ -192,10 +191,12 @@ class Leftovers:
         self._own_positions = positions
 
     def end_loop(self) -> None:
-        self._after_backward, self._label_counts = {}, set()
+        self._after_backward, self._label_counts, self._before_repeat = {}, set(), []
         self.is_in_loop, self._own_positions = False, None
         self._gradient_hooks.close()
-        self._spot_checks.finish()
+        self._sampler.release()
+        if problem := self._spot_checks.finish():
+            self._warnings.refuse(problem)
 
     # ---------- micro-batches ----------
 
@@ -204,16 +205,21 @@ class Leftovers:
         self._may_rescale = True
 
     def _on_gradient(self, parameter: Tensor) -> None:
-        if parameter.grad is not None:
+        if parameter.grad is not None and parameter.numel():
             self._after_backward[id(parameter)] = _Measure.of(parameter.grad)
 
-    def start_micro_batch(self, share: float) -> None:
-        """What a script does to the gradient of a whole step is right as it is."""
+    def start_micro_batch(self, share: float, *, is_repeat: bool = False, is_compared: bool = False) -> None:
+        """What a script does to the gradient of a whole step is right as it is.
+
+        `is_repeat` after this member's first micro-batch of a step, and `is_compared` if members check that step.
+        """
         self.is_in_loop = True
         self._micro_batches += 1
         if share >= 1 or self._may_rescale:
             return
-        if self._watched < _WATCHED_MICRO_BATCHES:
+        is_watched = self._watched < _WATCHED_MICRO_BATCHES
+        self._before_repeat = self._sampler.take() if is_repeat and (is_watched or is_compared) else []
+        if is_watched:
             self._watched += 1
             self._hooked = [each for each in self._weights.parameters if each.dim() > 1 and has_gradient_hooks(each)]
             self._after_backward = {}
@@ -226,28 +232,35 @@ class Leftovers:
         """The script's hooks run before ours, but clipping by value leaves the same limit in each micro-batch."""
         for parameter in self._hooked:
             measure = self._after_backward.get(id(parameter))
-            if measure and _CHANCE_TIES < measure.at_largest < measure.nonzero and measure.largest < torch.inf:
-                if self._limits.get(id(parameter)) == measure.largest:
-                    self._warnings.once("gradient", CHANGED_GRADIENT.format(self._weights.name_of(parameter)))
-                self._limits[id(parameter)] = measure.largest
+            if measure and (limit := measure.limit()):
+                if self._limits.get(id(parameter)) == limit:
+                    raise InputError(CHANGED_GRADIENT.format(self._weights.name_of(parameter)))
+                self._limits[id(parameter)] = limit
 
-    def _check_gradients(self) -> None:
+    def _check_gradients(self, *, may_decay: bool) -> None:
         self._gradient_hooks.close()
-        measured, self._after_backward, changed = self._after_backward, {}, {}
-        for parameter in self._weights.parameters:
-            before = measured.get(id(parameter))
-            if before and parameter.grad is not None and before.norm < torch.inf:
-                if (after := _Measure.of(parameter.grad)) != before:
-                    changed[self._weights.name_of(parameter)] = before, after
-        if not changed:
-            return
-        name, pairs = next(iter(changed)), list(changed.values())
-        has_shrunk = any(after.norm < before.norm for before, after in pairs)  # a small mask may not show
-        if _is_clipping(pairs) and (len(pairs) == len(measured) or (has_shrunk and len(pairs) > 1)):
-            raise InputError(f"the gradient of {name} was clipped or rescaled before run.step(), so for each "
-                             "micro-batch by itself. Remove that line: clip= limits the norm of the step's gradient, "
-                             "scaler= unscales it, and optimizer.register_step_pre_hook can do anything else to it")
-        self._warnings.once("gradient", CHANGED_GRADIENT.format(name))
+        measured, self._after_backward = self._after_backward, {}
+        found = [(parameter, before, before.values_in(parameter.grad)) for parameter in self._weights.parameters
+                 if (before := measured.get(id(parameter))) and parameter.grad is not None]
+        differences = on_host([(now != before.values).any().view(1) for _, before, now in found])
+        for parameter, before, now in itertools.compress(found, differences):
+            weights = before.values_in(parameter) if may_decay and is_plain(parameter) else None
+            if is_inexact(before.values.cpu(), now.cpu(), None if weights is None else weights.cpu()):
+                raise InputError(CHANGED_GRADIENT.format(self._weights.name_of(parameter)))
+        # Clipping by a norm that has not been reached multiplies all gradients by 1.
+        rewritten = [each for each, before, _ in found if before.identity != _identity(each.grad)]
+        if len(rewritten) == len(measured) > 1 and not any(differences):
+            raise InputError(CHANGED_GRADIENT.format(self._weights.name_of(rewritten[0])))
+
+    def _check_weights(self) -> None:
+        """A constraint changes them in a step's first micro-batch, but in the others only by rounding."""
+        earlier, self._before_repeat = self._before_repeat, []
+        for before, now in zip(earlier, self._sampler.take(), strict=False):
+            tolerance = max(_SAME_WEIGHT, 2 * torch.finfo(now.dtype).eps)
+            if not torch.allclose(before.cpu(), now.cpu(), rtol=tolerance, equal_nan=True):
+                raise InputError("the forward pass or the script changes the weights in each micro-batch, so the "
+                                 "result would depend on how a step is divided; make the change under "
+                                 "`if run.step():` instead")
 
     def check_labels(self, batch: Any, share: float) -> None:
         """For a micro-batch without a count, which has that share of its step and is weighted by its samples."""
@@ -255,18 +268,23 @@ class Leftovers:
             return
         self._label_counts |= _counted_labels(batch, self._micro_batches <= _WATCHED_MICRO_BATCHES)
         if len(self._label_counts) > 1:
-            raise InputError(f"the samples differ in their labels of {_IGNORED_LABEL}, so run.step() needs a count= of "
-                             f"what the loss is a mean over: (labels != {_IGNORED_LABEL}).sum(), the same of "
-                             "labels[:, 1:] if the model shifts them, or len(labels) for a mean over the samples")
+            raise InputError(f"the samples differ in their labels of {_IGNORED_LABEL}, and a compiled or custom "
+                             "function hides what the loss is a mean over, so run.step() needs a count= of that: "
+                             f"(labels != {_IGNORED_LABEL}).sum(), the same of labels[:, 1:] if the model shifts them, "
+                             "or len(labels) for a mean over the samples")
 
-    def check_micro_batch(self) -> None:
+    def check_micro_batch(self, *, is_sum: bool) -> None:
+        """If the gradients are added up, a decay in each would count several times."""
         self.check_schedule()
         if self._script.schedulers or self._script.objects:
             self._check_script_schedulers()
         if self._after_backward:
             self._check_hooks()
-            self._check_gradients()
-        self._spot_checks.end_micro_batch()
+            self._check_gradients(may_decay=not is_sum)
+        if problem := self._spot_checks.end_micro_batch(may_decay=not is_sum):
+            raise InputError(problem)
+        if self._before_repeat:
+            self._check_weights()
         self._gradient_hooks.close()
         for parameter in self._weights.frozen if self._micro_batches == 1 else ():
             if parameter.grad is not None:

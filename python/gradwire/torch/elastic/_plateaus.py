@@ -11,10 +11,14 @@ from ._script_state import ScriptState
 _TOLERANCE = 0.04  # A second scheduler may follow each member's estimate of the step.
 
 
+def plateau_schedulers(script: ScriptState) -> list[ReduceLROnPlateau]:
+    candidates = sorted([*script.objects.items(), *script.schedulers.items()], key=lambda item: item[0])
+    return [each for _, each in candidates if isinstance(each, ReduceLROnPlateau)]
+
+
 def compare_rates(script: ScriptState, findings: Findings) -> str | None:
     """Tells the others of new rates. Returns an objection if a member has different ones after as many decisions."""
-    candidates = sorted([*script.objects.items(), *script.schedulers.items()], key=lambda item: item[0])
-    states = [each.state_dict() for _, each in candidates if isinstance(each, ReduceLROnPlateau)]
+    states = [each.state_dict() for each in plateau_schedulers(script)]
     decisions = int(sum(state["last_epoch"] for state in states))
     if not decisions:
         return None

@@ -10,6 +10,7 @@ from torch import Tensor, nn
 
 from ...errors import InputError, NumericError
 from .._common._randomness import Generators, micro_batch_seed, step_seed
+from .._divisor import Divisor
 from .._hyperparameters import Hyperparameters
 from .._staging import wait_for
 from .._update import Update
@@ -18,7 +19,7 @@ from ._discovery import Discovery
 from ._drift import Drift
 from ._findings import Findings
 from ._fingerprints import Sampler, is_checked
-from ._gradients import Gradients
+from ._gradients import Gradients, Tally
 from ._layout import floats_at
 from ._leftovers import Leftovers
 from ._loading import loaded
@@ -44,7 +45,7 @@ class Replica:
         self.drift = Drift(weights, Hyperparameters(update.optimizers), self.script, self.warnings, self._unshared,
                            self._comparison)
         self.leftovers = Leftovers(weights, update, self.script, self.warnings, self._unshared)
-        self.discovery = Discovery(model, weights, update, self.script, self.warnings)
+        self.discovery = Discovery(model, weights, update, self.script, self.warnings, is_in_group=is_in_group)
         self._gradients = Gradients(model, weights, self.drift.notes_count, self.warnings)
         self.speculation = self._gradients.speculation
         self._objectives = Objectives(weights.parameters)
@@ -59,6 +60,7 @@ class Replica:
         self.admission = ""  # what this member or its donor measured when it admitted rounds
         self._needs_zero_grad = False  # a micro-batch has begun since the last call
         self._notes: list[float] = []  # of that step's first micro-batch, if this member computed it
+        self._noted_step = -1  # to which those belong
         self._sampler = Sampler(weights.parameters)
         self._sample: list[Tensor] = []  # of the parameters, when the script got control within the loop
         self.may_be_swapped = False  # the loop was left while the script had other weights in the model
@@ -113,21 +115,20 @@ class Replica:
         self._gradients.start(task)
         if task.is_rehearsal and task.may_recover:  # Its loss will be compared with that of other weights.
             self._objectives.watch()
-        self.leftovers.start_micro_batch(task.weight)
+        is_compared = self._is_shared(task) and task.depth == 1 and is_checked(task.step)
+        self.leftovers.start_micro_batch(task.weight, is_repeat=task.depth > 0, is_compared=is_compared)
         if not self.has_computed:
             self._note_weights()
         if self._is_shared(task):
             self.drift.start_micro_batch(task.step, not self.has_computed)
         self.generators.seed(micro_batch_seed(task.seed, self._seed))
 
-    def hand_in(self, task: Task, batch: Any, loss: float | None, count: float | None, share: float | None) -> None:
+    def hand_in(self, task: Task, loss: float | None, divisor: Divisor, share: float | None) -> None:
         """`share` is the micro-batch's part of the step's samples, where the library cannot know that."""
         if task.is_rehearsal or (task.is_synchronous and (self.update.scaler or not task.more_follow)):
             wait_for(self.devices)  # what follows waits for them anyway, and that time belongs to the backward pass
-        start = time.perf_counter()
-        self.leftovers.check_micro_batch()
-        if count is None:
-            self.leftovers.check_labels(batch, task.weight if share is None else share)
+        start, count = time.perf_counter(), divisor.value
+        self.leftovers.check_micro_batch(is_sum=divisor.is_sum)
         if task.depth and share != 0:
             self.leftovers.check_accumulation()
         is_finite, may_overflow = loss is None or math.isfinite(loss), self.update.may_overflow()
@@ -140,10 +141,12 @@ class Replica:
         self._objectives.stop()
         task.loss = math.inf if has_diverged else loss if is_finite and loss is not None else math.nan
         task.count = 0 if is_masked else task.count if count is None else count
-        tally = self._gradients.tally(task.weight, count, self.factor, is_masked)
+        self.speculation.has_sums = divisor.is_sum
+        tally = Tally(weight=1) if divisor.is_sum else self._gradients.tally(task.weight, count, self.factor, is_masked)
         if task.leaf == 0:  # without samples, it is handed in before the script has caught up with the last step
             has_notes = self._is_shared(task) or (self.script.objects and share != 0)
             self._notes = self.drift.notes(task.step) if has_notes else []
+            self._noted_step = task.step
         if task.is_synchronous:
             self._gradients.add_exactly(task, tally, task.weight if share is None else share, may_overflow,
                                         self._notes if task.leaf == 0 else [],
@@ -203,7 +206,8 @@ class Replica:
             self.drift.check_frozen()
         notes = self._gradients.notes(task.vector) if self._is_shared(task) else self._notes
         if self.has_computed:
-            self.drift.check_state(task.step, notes, self.main_changes.explains_difference)
+            self.drift.check_state(task.step, notes, self.main_changes.explains_difference,
+                                   are_own=self._noted_step == task.step)
         if self._is_shared(task):
             if self._comparison.probes:
                 self.drift.check_weights(task.step, self._gradients.probes(task.vector))

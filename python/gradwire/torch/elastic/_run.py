@@ -29,6 +29,7 @@ from .._common._randomness import Generators, epoch_seed
 from .._common._samples import Collate, has_batch_norm
 from .._common._settings import integer
 from .._common._signals import Signals, Stopped
+from .._divisor import Divisor
 from .._internals import require_torch
 from .._update import Update
 from ._checkpoints import Checkpoints
@@ -36,6 +37,7 @@ from ._description import describe, describe_member
 from ._fitness import Fitness
 from ._member import MERGES, MODES, ROLES, Kind, Options, Status
 from ._optimizer_kind import most_sensitive_kind
+from ._passes import Passes, find_uneven_loss
 from ._pretrained import has_frozen_base, has_trained_weights
 from ._migration import Completion
 from ._replica import Replica
@@ -143,6 +145,10 @@ class Elastic:
         self._fitness: Fitness | None = None  # only in a group
         self._step_len = 1  # the library's `batch` in this loop
         self._gives_counts = False  # in this loop, so numbers of samples must not be added to them
+        self._finds_counts = False  # likewise, from the losses
+        self._passes = Passes(has_loss_scale=self._update.scaler is not None)
+        self._reads_losses = True
+        self._uneven_loss: str | None = None  # the name of a module
 
     # ---------- what a script can ask ----------
 
@@ -222,6 +228,8 @@ class Elastic:
             self._signals.install()
             cleanup.callback(self._signals.uninstall)
             session.replica.leftovers.install(cleanup)
+            if self._reads_losses:
+                cleanup.enter_context(self._passes.installed())
             session.replica.leftovers.check_opacus(is_in_group=session.is_in_group)
             cleanup.callback(self._epoch_generators.restore)
             cleanup.callback(session.replica.generators.restore)
@@ -453,7 +461,9 @@ class Elastic:
         session.begin_loop()
         session.member.begin(settings)
         self._loop = loop = object()
-        self._gives_counts, self._workers = False, arguments.num_workers
+        self._gives_counts, self._finds_counts, self._workers = False, False, arguments.num_workers
+        self._passes.begin_loop(has_costs=costs is not None)
+        self._uneven_loss = find_uneven_loss(self._model)
         self._step_len = settings.batch
         if self._fitness:
             self._fitness.excuse_state()
@@ -490,6 +500,7 @@ class Elastic:
                 else:
                     if not session.has_dry_run:
                         session.replica.speculation.watch(session.member, self._sampler.contents_of(self._batch))
+                        self._watch_losses(session)
                     yield self._batch.data
                     self._check_current(loop)
                 self._end_body(session)
@@ -505,6 +516,14 @@ class Elastic:
         finally:
             if self._loop is loop:
                 self._end_loop()
+
+    def _watch_losses(self, session: Session) -> None:
+        """A whole step needs no count, except in rounds, where counts weight the members."""
+        task, (_, samples, share) = session.member.task, self._batch
+        is_part = (share or task.weight) < 1 or (session.is_in_group and not task.is_synchronous)
+        if is_part and self._reads_losses and not self._gives_counts:
+            self._passes.watch(samples or task.samples_count,
+                               round(samples / share) if samples and share else self._step_len)
 
     def _extra_body(self, session: Session, loop: object) -> Iterator[Any]:
         """After a load, the state already includes what the other members' scripts did for those multiples."""
@@ -546,25 +565,48 @@ class Elastic:
         """For a micro-batch without samples. The loop's body has not run, so the step may still need a dry run."""
         replica, has_computed = session.replica, session.replica.has_computed
         with self._signals:
-            replica.hand_in(session.member.task, None, None, 0, 0)
+            replica.hand_in(session.member.task, None, Divisor(0), 0)
             replica.has_computed, self._started = has_computed, None
+
+    def _find_divisor(self, session: Session) -> Divisor:
+        """For a script that gives no count. A loss that cannot be read is taken for a mean over the samples."""
+        task, (data, samples, share) = session.member.task, self._batch
+        divisor, share = self._passes.divisor(), task.weight if share is None else share
+        if divisor.objection and share < 1:
+            raise InputError(f"{divisor.objection}, so its micro-batches do not add up to the loss of the batch. "
+                             "Leave out micro_batch, or compute a mean and give run.step() its count=, by which each "
+                             "micro-batch is then weighted")
+        self._finds_counts |= bool(divisor.value)
+        if divisor.is_sum or divisor.value is not None:
+            return divisor
+        session.replica.leftovers.check_labels(data, share)
+        if share < 1 and self._passes.has_read and self._uneven_loss:
+            raise InputError(f"the model's {self._uneven_loss} has class weights or is a sum, and torch.compile or a "
+                             "custom function hides that; compute the loss outside of it, or compute a mean and give "
+                             "run.step() its count=")
+        if not self._finds_counts:
+            return Divisor(samples)
+        has_gradient = any(parameter.grad is not None for parameter in session.replica.weights.parameters)
+        return Divisor(samples or task.samples_count if has_gradient else None)
 
     def _hand_in(self, session: Session, loss: float | None, count: float | None) -> None:
         assert self._started is not None
-        task, (data, samples, share) = session.member.task, self._batch
+        task, share = session.member.task, self._batch.share
         self._gives_counts |= bool(count)
-        if count is None and samples is not None and not self._gives_counts:
-            session.replica.leftovers.check_labels(data, task.weight if share is None else share)
-            count = samples
+        divisor = self._find_divisor(session) if count is None and not self._gives_counts else Divisor(count)
+        count = divisor.value
+        if divisor.is_sum and loss is not None:
+            loss /= task.weight  # The library takes the mean of the micro-batches' losses.
         if self._fitness:
             positions = task.samples_count
             self._fitness.add_micro_batch(positions / self._step_len, loss, positions if count is None else count)
-        session.replica.hand_in(task, data, loss, count, share)
+        session.replica.hand_in(task, loss, divisor, share)
         task.seconds, self._started, self._batch = time.perf_counter() - self._started, None, MicroBatch(None)
         if task.is_rehearsal and self._workers:  # with a share, they would have loaded it meanwhile
             task.seconds = max(task.seconds - self._fetch_s, self._fetch_s / self._workers)
 
     def _end_body(self, session: Session) -> None:
+        self._passes.stop()
         self._stop_if_asked()
         if self._started is not None:
             raise InputError("run.step() was not called for the last micro-batch; to skip one, call it "
@@ -587,6 +629,7 @@ class Elastic:
 
     def _end_loop(self) -> None:
         self._loop, self._started, self._batch = None, None, MicroBatch(None)
+        self._passes.stop()
         assert self._session
         self._session.missed.end_body()
         self._session.replica.end_loop()
@@ -622,7 +665,7 @@ class Elastic:
             raise InputError("run.announce_backward() belongs in the loop over run.batches(), before run.step()")
         counted = _checked_count(count)
         if counted is None and not self._gives_counts:
-            counted = self._batch.samples
+            counted = session.replica.speculation.predicted_count if self._finds_counts else self._batch.samples
         with self._signals:
             session.replica.speculation.announce(counted, factor)
 
@@ -630,7 +673,8 @@ class Elastic:
         """Hands in the gradient of the micro-batch. Returns whether the optimizer has run since.
 
         `count` is the number of things that the loss is a mean over, such as the tokens that are not masked. By default
-        those are the samples. `loss` is shown in the progress lines, `status` and the dashboard, and guards rounds.
+        it is read from the loss of the backward pass, which may also be a sum. `loss` is shown in the progress lines,
+        `status` and the dashboard, and guards rounds.
         """
         session = self._joined()
         updates = session.updates

@@ -120,13 +120,9 @@ class _Streamed:
         self._stream, self._collate = stream, collate or default_collate
         self._latest: list[Any] = []
 
-    def is_empty(self, positions: list[int]) -> bool:
-        return self._stream.has_ended(positions)
-
     def fetch(self, positions: list[int]) -> MicroBatch:
-        samples = self._stream.take(positions)
-        self._latest = samples or self._latest
-        return MicroBatch(self._collate(samples) if samples else None, len(samples))
+        self._latest = self._stream.take(positions)
+        return MicroBatch(self._collate(self._latest))
 
     def fetch_any(self, positions: list[int]) -> MicroBatch:
         return MicroBatch(self._collate(self._latest or self._stream.take(positions)))
@@ -337,8 +333,8 @@ class Sampler:
         settings |= {"samples": epoch_len or settings["steps"] * settings["batch"], _ITERATIONS: most_epochs,
                      "num_workers": arguments.num_workers, "data_hash": checksum(["stream", arguments.data_id])}
         first_epoch = sum(each.get(_ITERATIONS, 0) for each in self._session.loops.earlier_passes())
-        stream = _stream.Stream(reader, first_epoch, self._session.replica.warnings, length=length,
-                                epoch_len=epoch_len, kept_bytes=_stream.KEPT_BYTES if self._is_in_group else 0)
+        stream = _stream.Stream(reader, first_epoch, length=length, epoch_len=epoch_len,
+                                kept_bytes=_stream.KEPT_BYTES if self._is_in_group else 0)
         self._source = _Streamed(stream, arguments.collate_fn)
         return settings, settings["data_hash"]
 
@@ -350,8 +346,7 @@ class Sampler:
 
     def is_empty(self) -> bool:
         """Whether its micro-batch is known to have no samples."""
-        assert self._source
-        return self._source.is_empty(self._positions())
+        return isinstance(self._source, _Indexed) and self._source.is_empty(self._positions())
 
     def _announce(self, indices: list[Any]) -> None:
         """Before they are loaded, which may be what ends the process."""

@@ -117,10 +117,10 @@ class Session:
             findings.has_news = False
             self.member.post_bulletin(findings.encode())
 
-    def raise_refusal(self) -> None:
+    def raise_refusal(self, *, is_ending: bool = False) -> None:
         """Call it where the state is sound. The other members go on until they have passed their finding on."""
         refusal = self.replica.warnings.refusal
-        if refusal and self.is_main() and not (self.has_dry_run or self.status().is_complete):
+        if refusal and self.is_main() and (is_ending or not (self.has_dry_run or self.status().is_complete)):
             raise InputError(refusal)
 
     # ---------- what only the main member changes ----------
@@ -208,6 +208,7 @@ class Session:
                              "over run.epochs(n), and keep the counters in state=")
         self.rewind()
         self.replica.discovery.search_at_end(loops.next_pass)
+        self.raise_refusal()
         self._held = None
         loops.note_position(is_ending=True)
         checkpoints = self.checkpoints
@@ -217,6 +218,8 @@ class Session:
         self.member.finish(bool(checkpoints and (keeps_result or checkpoints.exists() or is_unwritable_home)))
         self.advance()
         self.note_changes()  # This member may have become the main one.
+        self._read_bulletin()
+        self.raise_refusal(is_ending=True)  # of what a member has found in the last steps
         self._placement.note_finish(self.is_main())
         substitute = self.status().substitute.decode(errors="replace")
         self._placement.announce_main(substitute, self.is_main())

@@ -68,6 +68,8 @@ class Speculation:
         self._streamed = [number for number, block in enumerate(self._blocks) if has_streams(block.device)]
         self._floats_in_ram = sum(block.floats for block in self._blocks if block.device.type == "cpu")
         self._counts = CountPredictor()
+        self.predicted_count: float | None = None  # of the current micro-batch
+        self.has_sums = False  # The latest loss was a sum, whose gradient is added as it is.
         self._back_off = _BackOff()
         # The accumulations of recent micro-batches, with an announcement and without one.
         self._recent: dict[bool, deque[list[int]]] = {key: deque(maxlen=_RECENT_MICRO_BATCHES) for key in (False, True)}
@@ -98,9 +100,9 @@ class Speculation:
         self._member = member
         self._add_hooks()
         expects_announcement, self._is_announced = self._is_announced, False
-        count = self._counts.predict(contents)
+        self.predicted_count = self._counts.predict(contents)
         if self._recent[False] and not expects_announcement:
-            self._start_guess(member, count, 1)
+            self._start_guess(member, self.predicted_count, 1)
 
     def _add_hooks(self) -> None:
         devices = {self._blocks[number].device for number in self._streamed}
@@ -131,7 +133,10 @@ class Speculation:
         self._awaited = {number: sum(self._expected[index] for index in self._blocks[number].indices)
                          for number in self._watched}
         self._ready = [number for number, awaited in self._awaited.items() if not awaited]
-        weight, count = (member.task.weight, member.task.count) if count is None else (factor * count, count)
+        if count is None or self.has_sums:
+            weight, count = 1 if self.has_sums else member.task.weight, member.task.count
+        else:
+            weight = factor * count
         self._guess = EarlySum(member, self._layout, self._sums, self._downloads, weight=weight, count=count)
 
     def _is_on_usual_stream(self, number: int) -> bool:

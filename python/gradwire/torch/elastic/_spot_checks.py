@@ -14,7 +14,6 @@ import torch
 from torch import Tensor
 from torch.utils.hooks import RemovableHandle
 
-from .._common._console import Warnings
 from ._fingerprints import is_plain, on_host
 from ._weights import Weights
 
@@ -24,20 +23,49 @@ _WEIGHTS_EVERY = 7  # micro-batches; a script that changes weights there does so
 _UNLIMITED_CHECKS, _INTERVAL_S = 512, 0.005
 _PENDING_MAX = 64  # A device is waited for only once in so many checks.
 
+_ROUNDING = 8  # times the precision of a gradient's type
+_RANKED_MIN = 16  # So many values on either side of a threshold are no chance.
+
 CHANGED_GRADIENT = (
-    "the gradient of {} was changed before run.step(), so for each micro-batch by itself. Unless the change is linear, "
-    "as a mask is, use clip=, or make it in optimizer.register_step_pre_hook, which sees the step's gradient"
+    "the gradient of {} was clipped, rescaled or changed before run.step(), so for each micro-batch by itself. Remove "
+    "that line: clip= limits the norm of the step's gradient, scaler= unscales it, and "
+    "optimizer.register_step_pre_hook can do anything else to it"
 )
 _CHANGED_WEIGHTS = (
     "parameter {} is changed during or between a micro-batch's backward passes, as by SAM or an optimizer in a hook. "
-    "That sees only the micro-batch's gradient, so the result depends on how a step is divided"
+    "That sees only the micro-batch's gradient, so the result would depend on how a step is divided; leave out "
+    "micro_batch"
 )
 
 
 class _Check(NamedTuple):
-    topic: str
-    warning: str
+    problem: str
     has_failed: Tensor
+
+
+def is_inexact(before: Tensor, now: Tensor, weights: Tensor | None) -> Tensor:
+    """Returns whether a change of some values of each micro-batch's gradient differs from that change of their mean.
+
+    A mask is exact, unless it follows the values' sizes. So is adding a multiple of the `weights` or of their signs.
+    Values that were not finite may be replaced. This does not wait for a device.
+    """
+    precision = max(torch.finfo(before.dtype).eps, torch.finfo(torch.float32).eps)
+    before, now = (each.real.flatten().float() for each in (before, now))
+    is_finite = before - before == 0
+    is_masked, is_kept = is_finite & (now == 0) & (before != 0), is_finite & (now != 0)
+    sizes = before.abs()
+    is_ranked = (sizes.where(is_masked, 0).max() <= sizes.where(is_kept, torch.inf).min()) & (
+        is_masked.sum().minimum(is_kept.sum()) >= _RANKED_MIN
+    )
+    change = (now - before).where(is_kept, 0)
+    has_changed = (change != 0).any()
+    if weights is not None:
+        weights = weights.real.flatten().float().where(is_kept, 0)
+        noise = _ROUNDING * precision * (sizes.where(is_kept, 0).max() + change.abs().max())
+        for decay in weights, weights.sign():
+            rate = (change * decay).sum() / decay.square().sum().clamp_min(1e-30)
+            has_changed = has_changed & ((change - rate * decay).abs().max() > noise)
+    return (has_changed | is_ranked).view(1)
 
 
 def _sample(tensor: Tensor) -> Tensor:
@@ -50,9 +78,8 @@ def _sample(tensor: Tensor) -> Tensor:
 
 
 class SpotChecks:
-    def __init__(self, weights: Weights, warnings: Warnings) -> None:
+    def __init__(self, weights: Weights) -> None:
         self._weights = weights
-        self._warnings = warnings
         # Most of a table's gradient is zero, and with max_norm its forward pass changes it.
         self._tables = set(map(id, weights.tables))
         usable = [each for each in weights.parameters if is_plain(each) and each.is_leaf and each.numel()]
@@ -82,12 +109,12 @@ class SpotChecks:
                 self._values = _sample(parameter).clone()
         self._micro_batches += 1
 
-    def _compare(self, parameter: Tensor, before: Tensor, now: Tensor, topic: str, warning: str) -> None:
-        """A mask, and the replacement of values that are not finite, do not count."""
+    def _compare(self, parameter: Tensor, before: Tensor, now: Tensor, problem: str, *, may_decay: bool) -> None:
         if before.shape != now.shape or before.device != now.device or (now.is_cpu and torch.equal(before, now)):
             return
-        has_failed = ((before != now) & (now != 0) & (before - before == 0)).any().view(1)
-        self._pending.append(_Check(topic, warning.format(self._weights.name_of(parameter)), has_failed))
+        weights = _sample(parameter)
+        has_failed = is_inexact(before, now, weights if may_decay and weights.shape == now.shape else None)
+        self._pending.append(_Check(problem.format(self._weights.name_of(parameter)), has_failed))
 
     def _on_gradient(self, parameter: Tensor) -> None:
         gradient = parameter.grad
@@ -95,27 +122,28 @@ class SpotChecks:
             before, self._values = self._values, _sample(parameter).clone()
             # A constraint before the first pass is harmless, and an optimizer in a hook takes the gradient away.
             if self._gradient is not None or gradient is None:
-                self._compare(parameter, before, self._values, "edited", _CHANGED_WEIGHTS)
+                self._compare(parameter, before, self._values, _CHANGED_WEIGHTS, may_decay=False)
         self._gradient = _sample(gradient).clone() if gradient is not None and is_plain(gradient) else None
 
-    def end_micro_batch(self) -> None:
+    def end_micro_batch(self, *, may_decay: bool) -> str | None:
+        """Returns a problem of this micro-batch, or on a device of an earlier one."""
         if self._watched and self._gradient is not None:
             parameter = self._watched[0]
             if parameter.grad is not None and is_plain(parameter.grad):
-                self._compare(parameter, self._gradient, _sample(parameter.grad), "gradient", CHANGED_GRADIENT)
+                self._compare(parameter, self._gradient, _sample(parameter.grad), CHANGED_GRADIENT, may_decay=may_decay)
         self._release()
         if len(self._pending) >= _PENDING_MAX or (self._pending and self._pending[-1].has_failed.is_cpu):
-            self.finish()
+            return self.finish()
+        return None
 
     def _release(self) -> None:
         if self._watched:
             self._watched[1].remove()
         self._watched = self._values = self._gradient = None
 
-    def finish(self) -> None:
-        """Stops watching, and warns of all that has been found."""
+    def finish(self) -> str | None:
+        """Stops watching, and returns the first problem that has been found."""
         self._release()
         checks, self._pending = self._pending, []
-        for check, has_failed in zip(checks, on_host([each.has_failed for each in checks]), strict=True):
-            if has_failed:
-                self._warnings.once(check.topic, check.warning)
+        verdicts = on_host([each.has_failed for each in checks])
+        return next((check.problem for check, has_failed in zip(checks, verdicts, strict=True) if has_failed), None)

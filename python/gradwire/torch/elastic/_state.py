@@ -7,7 +7,6 @@ from typing import Any
 import torch
 from torch import Tensor, nn
 
-from ..._terminal import log
 from .._common._halves import round_to_upper_half
 from .._common._pieces import Deferred, is_dense
 from .._common._stored import check_storable
@@ -181,7 +180,8 @@ class State:
             elif id(value) not in optional and name not in scales:
                 raise mismatch(origin, f"no {plain_name(name)}", plain_name(name))
         if saved:
-            log(f"warning: the model lacks {next(iter(saved))}, which {origin or 'the group'} has; it is not loaded")
+            extra = next(iter(saved))
+            raise mismatch(origin, extra, f"no {extra}")
         return model
 
     @torch.no_grad()

@@ -21,14 +21,12 @@ from torch.utils.data import DataLoader, IterableDataset
 
 from ...errors import InputError
 from ..._terminal import log
-from .._common._console import Warnings
 from .._common._randomness import Generators, host_states, order_seed, set_host_states
 from ._prefetch import ignore_signals
 
 KEPT_BYTES = 64 << 20
 _COUNTING_S = 60
 _MEASURED_ELEMENTS = 16  # of a long list
-_MISSING = object()  # at the positions behind the end of an epoch that was shorter than its length
 
 
 def is_stream(dataset: Any) -> bool:
@@ -118,11 +116,11 @@ class Reader:
 
 
 class Stream:
-    def __init__(self, reader: Reader, first_epoch: int, warnings: Warnings, *, length: int | None,
-                 epoch_len: int | None, kept_bytes: int) -> None:
+    def __init__(self, reader: Reader, first_epoch: int, *, length: int | None, epoch_len: int | None,
+                 kept_bytes: int) -> None:
         """An epoch has `epoch_len` positions, for the first of its `length` samples. Without those, the next epoch
         begins wherever one ends."""
-        self._reader, self._first_epoch, self._warnings = reader, first_epoch, warnings
+        self._reader, self._first_epoch = reader, first_epoch
         self._length, self._epoch_len, self._kept_max = length, epoch_len, kept_bytes
         self._samples: Generator[Any, None, None] | None = None
         self._next = 0  # the position that it yields next
@@ -130,20 +128,22 @@ class Stream:
         self._kept_bytes = 0
         self._states = host_states()
 
+    def _wrong_length(self, epoch: int, found: str) -> InputError:
+        return InputError(f"the data set has {found} samples in epoch {epoch}, but its steps were planned for "
+                          f"{self._length}; correct or remove its __len__, and if its length varies, also give steps=")
+
     def _one_epoch(self, epoch: int) -> Iterator[Any]:
         count = 0
         with contextlib.closing(self._reader.epoch(epoch)) as samples:
             for count, sample in enumerate(itertools.islice(samples, self._epoch_len), 1):
-                if count == self._length and next(samples, _MISSING) is not _MISSING:
-                    self._warnings.once("long", f"the data set has more than its length of {count} samples in epoch "
-                                                f"{epoch}; the others are left out")
+                if self._length and count == self._epoch_len:  # The rest is what drop_last leaves out.
+                    for _ in itertools.islice(samples, self._length - count, None):
+                        raise self._wrong_length(epoch, f"more than {self._length}")
                 yield sample
         if count == 0:
             raise InputError(f"the data set yielded no sample in epoch {epoch}; its __iter__ must start anew each time")
         if self._epoch_len and count < self._epoch_len:
-            self._warnings.once("short", f"the data set ended after {count} of its {self._length} samples in epoch "
-                                         f"{epoch}; the remaining steps of such an epoch have no gradient")
-            yield from itertools.repeat(_MISSING, self._epoch_len - count)
+            raise self._wrong_length(epoch, f"only {count}")
 
     def _from_epoch(self, first: int) -> Generator[Any, None, None]:
         for epoch in itertools.count(self._first_epoch + first):
@@ -168,25 +168,16 @@ class Stream:
         return self._kept[position][0]
 
     def take(self, positions: Sequence[int]) -> list[Any]:
-        """Their samples, of which there may be fewer."""
         outer = host_states()
         set_host_states(self._states)
         try:
             samples = [self._at(position) for position in positions]
-            if self._epoch_len and (positions[-1] + 1) % self._epoch_len:
-                self._at(positions[-1] + 1)  # for `has_ended`
         finally:
             self._states = host_states()
             set_host_states(outer)
         while self._kept_bytes > self._kept_max and next(iter(self._kept)) < positions[-1]:
             self._kept_bytes -= self._kept.popitem(last=False)[1][1]
-        return [sample for sample in samples if sample is not _MISSING]
-
-    def has_ended(self, positions: Sequence[int]) -> bool:
-        """Whether those are known to have no samples, without reading."""
-        if not self._epoch_len or positions[0] // self._epoch_len != positions[-1] // self._epoch_len:
-            return False
-        return self._kept.get(positions[0], (None, 0))[0] is _MISSING
+        return samples
 
     def close(self) -> None:
         """Ends the workers."""

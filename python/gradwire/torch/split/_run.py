@@ -204,8 +204,11 @@ class Split:
             with self._group.together():
                 model, self._is_untied = model.untied(), True
         if unused := model.weights.unused():
-            self._warn([f"the model has no place for {len(unused)} of the tensors in its files, and ignores them: "
-                        f"{', '.join(unused[:_NAMED_MAX])}{', ...' * (len(unused) > _NAMED_MAX)}"])
+            problem = (f"the model has no place for {len(unused)} of the tensors in its files: "
+                       f"{', '.join(unused[:_NAMED_MAX])}{', ...' * (len(unused) > _NAMED_MAX)}")
+            if not isinstance(model, LanguageChain):  # as load_state_dict does
+                raise InputError(f"{problem}; build the model that was saved, or remove them from the files")
+            self._warn([f"{problem}; they are ignored, as in transformers"])
         return model
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
@@ -363,13 +366,13 @@ class Split:
         return self._train(training)
 
     def _check_equivalence(self, recipe: Recipe) -> None:
-        """Refuses a new run whose result would not be that of one process."""
+        """Refuses a run whose result would not be that of one process."""
         if isinstance(self._model, LanguageChain) and self._model.omits_router_loss and self._needs_router_loss:
             self._refuse("the config sets output_router_logits, but Split does not add the experts' balancing loss; to "
                          "train without it, set that to false in the model's config.json")
         if self._group.size > 1 and recipe.adapts_to_all():
-            self._refuse("this optimizer adapts its settings to all parameters together, but each rank sees only its "
-                         "own; use one that treats each parameter by itself, such as AdamW")
+            raise InputError("this optimizer adapts its settings to all parameters together, but each rank sees only "
+                             "its own; train on one rank, or use one that treats each parameter by itself, as AdamW")
 
     def _refuse(self, problem: str) -> None:
         """A run that has taken steps only gets a warning, since it could not resume after the change."""

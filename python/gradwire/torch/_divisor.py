@@ -1,0 +1,301 @@
+# SPDX-License-Identifier: MIT
+"""Finds what a micro-batch's loss was divided by, so that Elastic and Split can add it to those of its step.
+
+DESIGN: a loss is a linear combination of *terms*, each of which reduces the samples to one number. The top of its
+autograd graph shows them, whatever function has computed them. Reading that takes a few nodes, whereas a
+TorchFunctionMode would slow down every operation of the model.
+
+Sums add up, and means are weighted by their *counts*. A micro-batch has only one gradient, so its terms must all be
+sums, or all be means whose counts keep their proportions. A penalty on the weights alone is no term, since every
+weighted mean leaves it as it is.
+"""
+
+import enum
+import itertools
+import math
+from collections.abc import Collection, Iterator, Sequence
+from typing import Any, NamedTuple
+
+import torch
+from torch import Tensor, nn
+from torch.autograd.function import BackwardCFunction
+
+from ._internals import saved_by, shape_made_by
+from ._staging import Download
+
+Node = Any  # of an autograd graph
+
+_MEAN, _SUM = 1, 2  # the values of a loss function's `reduction` in its node
+_DEPTH_MAX = 100
+_CHAIN_MAX = 8  # nodes between two partial reductions
+_ADDITIONS = ("Add", "Sub", "Rsub", "Neg", "Where", "NanToNum", "ToCopy", "Clone", "Alias", "View", "Squeeze")
+_ACROSS_SAMPLES = ("LinalgVectorNorm", "Norm", "Max", "Min", "Median", "Std", "Var", "Logsumexp")
+_WITH_SAMPLES = ("Addmm", "Convolution", "Embedding", "EmbeddingBag", "Index", "IndexSelect", "NllLoss")
+
+_COUPLED = "the loss is not linear in a mean or sum over the samples, as with a root, a norm or a Dice ratio"
+_MIXED = "the loss has both a sum and a mean over the samples"
+_SCALED = "the loss is a sum times a number that may or may not follow from the number of samples"
+_UNEVEN = "the loss adds means over different things, such as weighted or ignored labels and samples"
+
+
+class _Kind(enum.Enum):
+    MEAN = enum.auto()
+    QUOTIENT = enum.auto()  # a sum that the script has divided; several such sums may share one count
+    SUM = enum.auto()
+    UNKNOWN = enum.auto()  # as from torch.compile; it is taken for a mean over the samples
+    COUPLED = enum.auto()
+    ZERO = enum.auto()  # a guard against the mean of nothing
+
+
+class _Term(NamedTuple):
+    kind: _Kind
+    size: float = 1  # times `divisors` is the count
+    divisors: tuple[Download, ...] = ()
+    shape: tuple[int, ...] = ()  # of what a sum adds up
+    factor: float | None = None  # by which a sum was multiplied, or NaN for a tensor
+
+
+class Divisor(NamedTuple):
+    value: float | None = None  # the count; None for a sum, and for a loss that cannot be read
+    is_sum: bool = False
+    objection: str = ""  # why the micro-batches do not add up to the loss of their batch
+
+
+def _name(node: Node) -> str:
+    return type(node).__name__.partition("Backward")[0]
+
+
+def _inputs(node: Node) -> list[tuple[Node, tuple[int, ...]]]:
+    """Returns the differentiable ones, with their shapes."""
+    return [(each, shape_made_by(each, number)) for each, number in node.next_functions if each is not None]
+
+
+def _python_number(value: Any) -> float | None:
+    """Autograd saves one as a tensor, which differs from others in that it does not widen a type."""
+    if not isinstance(value, Tensor):
+        return abs(value)
+    narrow = torch.float16 if value.is_floating_point() else torch.uint8
+    if not value.is_cpu or value.dtype not in (torch.float64, torch.int64):
+        return None
+    is_number = torch.result_type(value, torch.empty((), dtype=narrow, device="cpu")) == narrow
+    return abs(value.item()) if is_number else None
+
+
+def _is_size(number: float, shape: tuple[int, ...], samples: int) -> bool:
+    """Returns whether it is a product of the shape's axes that includes the samples."""
+    products = (math.prod(axes) for size in range(len(shape)) for axes in itertools.combinations(shape, size + 1))
+    is_first = bool(shape) and math.isclose(number, shape[0])
+    return is_first or any(math.isclose(number, each) and each % samples == 0 for each in products)
+
+
+def _without_smoothing(node: Node) -> Node:
+    """cross_entropy adds a second term for `label_smoothing`, which has the count of the first."""
+    parts = [each for each, _ in node.next_functions if type(each).__name__ == "MulBackward1"]
+    if len(parts) != 2 or not _name(likelihood := parts[0].next_functions[0][0]).startswith("NllLoss"):
+        return node
+    ((_, shape), *_), (kept, spread) = _inputs(likelihood), (saved_by(each, "other") for each in parts)
+    return likelihood if math.isclose(kept + spread * shape[min(1, len(shape) - 1)], 1) else node
+
+
+class Divisors:
+    """Reads the micro-batches of one loop, or of one step, and compares each with the earlier ones."""
+
+    def __init__(self) -> None:
+        self._is_sum: bool | None = None  # None until a loss has shown it
+        self._proportions: dict[tuple[int, int], list[float]] = {}  # of the counts, by the samples and terms
+        self.begin(1, 1)
+
+    def begin(self, samples: int, batch: int) -> None:
+        """Starts a micro-batch."""
+        self._samples, self._batch = samples, batch
+        self._terms: list[_Term] = []
+        self._values: list[Download] = []  # of the losses that have a sum divided by a tensor
+        self._outputs: Collection[Node] = ()
+        self.passes = 0
+
+    # ---------- the graph ----------
+
+    def _has_samples(self, start: Node) -> bool:
+        """Samples need no gradient, so they show as a missing operand that has changed a result's size."""
+        pending, seen = [start], {start}
+        while pending:
+            node = pending.pop()
+            name, inputs = _name(node), _inputs(node)
+            if name in _WITH_SAMPLES or node in self._outputs or isinstance(node, BackwardCFunction):
+                return True
+            lacks_operand = 0 < len(inputs) < len(node.next_functions)
+            if lacks_operand and (name == "Mm" or math.prod(inputs[0][1]) != math.prod(shape_made_by(node, 0))):
+                return True
+            pending += [each for each, _ in inputs if each not in seen]
+            seen.update(each for each, _ in inputs)
+        return False
+
+    def _reduction(self, node: Node) -> list[_Term]:
+        """Of a whole tensor. A partial reduction before it may have removed the samples, as in `x.mean(0).sum()`."""
+        name, (inner, shape) = _name(node), _inputs(node)[0]
+        if name == "Sum" and _name(inner) == "Div" and inner.next_functions[0][0] is not None:
+            divisor = saved_by(inner, "other")
+            if not isinstance(divisor, Tensor) or (divisor.numel() == 1 and not divisor.requires_grad):
+                return self._divided([_Term(_Kind.SUM, shape=shape)], divisor)
+        for _ in range(_CHAIN_MAX):
+            if inner in self._outputs or not (inputs := _inputs(inner)):
+                break
+            before = inputs[0][1]
+            if type(inner).__name__ in ("MeanBackward1", "SumBackward1") and self._samples in before:
+                axes = [(axis - (axis >> 63 << 64)) % len(before) for axis in saved_by(inner, "dim") or ()]  # unsigned
+                if before.index(self._samples) in axes:
+                    name, shape = _name(inner), before
+            if before != shape_made_by(inner, 0):
+                break
+            inner = inputs[0][0]
+        return [_Term(_Kind.SUM, shape=shape) if name == "Sum" else _Term(_Kind.MEAN, math.prod(shape))]
+
+    def _term(self, node: Node) -> list[_Term]:
+        """Of a node that makes a number from a larger tensor."""
+        name, reduction = _name(node), saved_by(node, "reduction")
+        if not self._has_samples(node):
+            return []
+        if name in ("Mean", "Sum"):
+            return self._reduction(node)
+        if reduction == _MEAN and name.startswith("NllLoss"):
+            return [_Term(_Kind.MEAN, divisors=(Download(saved_by(node, "total_weight")),))]
+        if reduction in (_MEAN, _SUM):
+            shape = _inputs(node)[0][1]
+            return [_Term(_Kind.SUM, shape=shape) if reduction == _SUM else _Term(_Kind.MEAN, math.prod(shape))]
+        return [_Term(_Kind.COUPLED if name in _ACROSS_SAMPLES else _Kind.UNKNOWN)]
+
+    def _multiplied(self, terms: list[_Term], number: float | None) -> list[_Term]:
+        if number == 0:
+            return [_Term(_Kind.ZERO)]
+        factor = math.nan if number is None else number
+        return [term._replace(factor=(term.factor or 1) * factor) if term.kind == _Kind.SUM else term for term in terms]
+
+    def _divided(self, terms: list[_Term], divisor: Any) -> list[_Term]:
+        number = _python_number(divisor)
+        if number is None:
+            download = Download(divisor.detach())
+            kinds = {_Kind.SUM: _Kind.QUOTIENT}
+            return [_Term(kinds.get(each.kind, each.kind), each.size, (*each.divisors, download)) for each in terms]
+        if not number or (self._is_sum and number <= 2):
+            return terms
+        # A script may divide by the batch's size in every micro-batch. PyTorch's own functions save no tensor.
+        may_be_fixed = number == self._batch != self._samples and isinstance(divisor, Tensor)
+        is_multiple = number % self._samples == 0 and not may_be_fixed
+
+        def divide(term: _Term) -> _Term:
+            is_count = is_multiple or (_is_size(number, term.shape, self._samples) and not may_be_fixed)
+            if term.kind == _Kind.SUM and is_count:
+                return _Term(_Kind.QUOTIENT, number)
+            if term.kind == _Kind.COUPLED and is_multiple and (number > 1 or len(terms) == 1):
+                return _Term(_Kind.UNKNOWN)  # The script has computed a loss for each sample.
+            return self._multiplied([term], 1 / number)[0]
+
+        return list(map(divide, terms))
+
+    def _summands(self, start: Node) -> Iterator[Node]:
+        """A loop over time steps or parameters makes a chain of additions that is too long for recursion."""
+        pending, seen = [start], set()
+        while pending:
+            node = _without_smoothing(pending.pop())
+            if node in seen:
+                continue
+            seen.add(node)
+            inputs = _inputs(node)
+            if _name(node) in _ADDITIONS and not any(shape for _, shape in inputs):
+                pending += [each for each, _ in inputs]
+            else:
+                yield node
+
+    def _terms_of(self, start: Node, depth: int) -> list[_Term]:
+        if depth > _DEPTH_MAX:
+            return [_Term(_Kind.UNKNOWN)]
+        return [term for node in self._summands(start) for term in self._combined(node, depth + 1)]
+
+    def _combined(self, node: Node, depth: int) -> list[_Term]:
+        name, inputs = _name(node), _inputs(node)
+        if name in ("Mean", "Sum") and _name(inputs[0][0]) == "Stack" and len(inputs[0][1]) == 1:
+            terms = [term for each, _ in _inputs(inputs[0][0]) for term in self._terms_of(each, depth)]
+            return self._divided(terms, inputs[0][1][0]) if name == "Mean" else terms
+        if any(shape for _, shape in inputs) or isinstance(node, BackwardCFunction):
+            return self._term(node)
+        operands = [[] if each is None else self._terms_of(each, depth) for each, _ in node.next_functions]
+        terms = [term for each in operands for term in each]
+        if name in ("Mean", "Sum") or not terms:
+            return terms
+        if name == "Mul" and not (operands[0] and any(operands[1:])):
+            return self._multiplied(terms, _python_number(saved_by(node, "other" if operands[0] else "self")))
+        if name == "Div" and not any(operands[1:]):
+            return self._divided(terms, saved_by(node, "other")) if len(inputs) == 1 else self._multiplied(terms, None)
+        return [_Term(_Kind.UNKNOWN if all(term.kind == _Kind.UNKNOWN for term in terms) else _Kind.COUPLED)]
+
+    def add(self, loss: Tensor, *, has_loss_scale: bool = False, outputs: Collection[Node] = ()) -> None:
+        """Call it before the loss's backward pass. It does not wait for a device. `outputs` depend on the samples."""
+        self.passes += 1
+        self._outputs, node = outputs, loss.grad_fn
+        if node is None or loss.numel() != 1:
+            is_constant = node is None and not isinstance(loss, nn.Parameter)
+            self._terms.append(_Term(_Kind.ZERO if is_constant else _Kind.UNKNOWN))
+            return
+        if has_loss_scale and _name(node) == "Mul" and node.next_functions[0][0] is not None:
+            node = node.next_functions[0][0]
+        terms = self._terms_of(node, 0)
+        if any(term.kind == _Kind.QUOTIENT and term.divisors for term in terms):
+            self._values.append(Download(loss.detach()))
+        self._terms += terms
+        self._outputs = ()
+
+    # ---------- the result ----------
+
+    def _resolved(self, term: _Term, *, is_beside_sum: bool) -> _Term | None:
+        """Tells `0.5 * sum` from `1 / samples * sum`. Returns None if the factor may be either."""
+        if term.kind != _Kind.SUM or term.factor is None:
+            return term
+        size = self._samples if math.isclose(term.factor * self._samples, self._batch) else 1 / term.factor
+        is_size = _is_size(size, term.shape, self._samples) or math.isclose(size, 2 * self._samples)
+        may_be_mean = math.isclose(size, self._samples) or (is_size and not math.isclose(size, self._batch))
+        may_be_sum = term.factor in (0.5, 1)
+        if may_be_mean and not self._is_sum and (not may_be_sum or self._is_sum is False):
+            return _Term(_Kind.QUOTIENT, size)
+        return term if self._is_sum or is_beside_sum or (may_be_sum and not may_be_mean) else None
+
+    def _counts(self, terms: Sequence[_Term]) -> list[float]:
+        counts, shared = [], set()
+        for term in terms:
+            size = self._samples if term.kind == _Kind.UNKNOWN else term.size
+            count = abs(size * math.prod(float(each.result()) for each in term.divisors))
+            if term.kind == _Kind.MEAN or (term.kind, count) not in shared:
+                counts.append(count)
+            shared.add((term.kind, count))
+        # A script keeps its divisor from being 0 with a minimum of 1, or by adding a little.
+        is_empty = self._values and max(counts) <= 1 and not any(float(each.result()) for each in self._values)
+        return [0.0] * len(counts) if is_empty else counts
+
+    def _are_uneven(self, counts: list[float]) -> bool:
+        if len(counts) == 1 or not (total := sum(counts)):
+            return False
+        own = [count / total for count in counts]
+        earlier = self._proportions.setdefault((self._samples, len(counts)), own)
+        return 0 in counts or not all(math.isclose(*pair, rel_tol=1e-4) for pair in zip(own, earlier, strict=True))
+
+    def result(self, *, passes_are_parts: bool = False) -> Divisor:
+        """With `passes_are_parts`, each backward pass may have covered different samples of the micro-batch."""
+        found = [term for term in self._terms if term.kind != _Kind.ZERO]
+        if self._terms and not found:
+            return Divisor(is_sum=True) if self._is_sum else Divisor(0)
+        if all(term.kind == _Kind.UNKNOWN and not term.divisors for term in found):
+            return Divisor(is_sum=bool(self._is_sum))
+        if any(term.kind == _Kind.COUPLED for term in found):
+            return Divisor(objection=_COUPLED)
+        is_beside_sum = any(term.kind == _Kind.SUM and term.factor is None for term in found)
+        terms = list(filter(None, (self._resolved(term, is_beside_sum=is_beside_sum) for term in found)))
+        if len(terms) < len(found):
+            return Divisor(objection=_SCALED)
+        are_sums = {term.kind == _Kind.SUM for term in terms} | {self._is_sum} - {None}
+        if len(are_sums) > 1:
+            return Divisor(objection=_MIXED)
+        self._is_sum = are_sums.pop()
+        if self._is_sum:
+            return Divisor(is_sum=True)
+        counts = self._counts(terms)
+        is_uneven = not (passes_are_parts and self.passes > 1) and self._are_uneven(counts)
+        return Divisor(sum(counts), objection=_UNEVEN if is_uneven else "")

@@ -1,0 +1,75 @@
+# SPDX-License-Identifier: MIT
+"""Shows the loss of each backward pass of a micro-batch to `Divisors`.
+
+A script need not give its loss to `run.step`, and by then autograd has freed what the loss was divided by. PyTorch has
+no hook for the start of a backward pass, so `torch.autograd.backward`, which `Tensor.backward` calls, is wrapped.
+"""
+
+import contextlib
+import threading
+from collections.abc import Iterator
+from typing import Any
+
+import torch
+from torch import Tensor, nn
+
+from .._divisor import Divisor, Divisors
+from .._internals import never_compiled
+
+
+def find_uneven_loss(model: nn.Module) -> str | None:
+    """Returns the name of a loss module that is no mean over the samples. A compiled model's graph hides it."""
+    for name, module in model.named_modules():
+        has_weights = isinstance(module, nn.CrossEntropyLoss | nn.NLLLoss) and module.weight is not None
+        if has_weights or (type(module).__module__ == nn.MSELoss.__module__ and module.reduction == "sum"):
+            return name
+    return None
+
+
+@never_compiled
+class Passes:
+    def __init__(self, *, has_loss_scale: bool) -> None:
+        self._has_loss_scale = has_loss_scale
+        self._original = torch.autograd.backward
+        self._thread: int | None = None  # whose passes are read
+        self.begin_loop(has_costs=False)
+
+    @contextlib.contextmanager
+    def installed(self) -> Iterator[None]:
+        self._original = torch.autograd.backward
+        torch.autograd.backward = self._backward
+        try:
+            yield
+        finally:
+            torch.autograd.backward = self._original
+
+    def _backward(self, tensors: Any, *arguments: Any, **options: Any) -> None:
+        if self._thread != threading.get_ident():
+            self._original(tensors, *arguments, **options)
+            return
+        for loss in tensors if isinstance(tensors, list | tuple) else [tensors]:
+            if isinstance(loss, Tensor):
+                self._divisors.add(loss, has_loss_scale=self._has_loss_scale)
+        thread, self._thread = self._thread, None  # Reentrant checkpointing runs further passes within this one.
+        try:
+            self._original(tensors, *arguments, **options)
+        finally:
+            self._thread = thread
+
+    def begin_loop(self, *, has_costs: bool) -> None:
+        self._divisors, self._has_costs = Divisors(), has_costs
+
+    def watch(self, samples: int, batch: int) -> None:
+        self._divisors.begin(samples, batch)
+        self._thread = threading.get_ident()
+
+    def stop(self) -> None:
+        self._thread = None
+
+    @property
+    def has_read(self) -> bool:
+        return self._thread is not None and self._divisors.passes > 0
+
+    def divisor(self) -> Divisor:
+        """Waits at most for a device's forward pass, behind which the backward pass is queued already."""
+        return Divisor() if self._thread is None else self._divisors.result(passes_are_parts=self._has_costs)

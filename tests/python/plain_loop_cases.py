@@ -1,0 +1,111 @@
+# SPDX-License-Identifier: MIT
+"""Generates training jobs from seeds. A job has only NumPy arrays and names, so any framework can train it."""
+
+from typing import NamedTuple
+
+import numpy as np
+
+FEATURES, HIDDEN, CLASSES, IGNORED = 5, 6, 4, -100
+
+# Micro-batches of these losses add up to their batch, so a job with one of them must not be refused.
+LOSSES = (
+    "cross entropy",
+    "tokens",
+    "probabilities",
+    "likelihood and penalty",
+    "binary",
+    "squared error",
+    "absolute error",
+    "weighted squares",
+    "selected squares",
+    "masked quotient",
+    "guarded",
+    "squares by hand",
+    "mean of columns",
+    "divided by samples",
+    "divergence",
+    "two means",
+    "each sample",
+)
+# Whether these add up depends on the job, so it may be refused.
+DOUBTFUL_LOSSES = ("root", "dice", "labels and samples", "sum and mean", "scaled sum", "fixed divisor", "reciprocal")
+# The script makes these changes to the gradient after the backward pass.
+CHANGES = ("mask", "decay")
+DOUBTFUL_CHANGES = ("clip by norm", "clip by value", "adaptive clipping", "clip one layer", "largest only")
+
+
+class Job(NamedTuple):
+    seed: int
+    loss: str
+    reduction: str  # "mean" or "sum", where the loss has a choice
+    smoothing: float
+    clip: float | None  # the norm of a step's gradient
+    change: str | None
+    batch: int
+    micro_batch: int
+    source: str  # "indexed", "stream", or "sized stream", whose length is wrong by `length_error`
+    length_error: int
+    saved: str | None  # The weights come from a file that is "fitting", or has an "extra", "missing" or "resized" one.
+    class_weights: np.ndarray | None
+    inputs: np.ndarray
+    labels: np.ndarray  # (samples, 2), some of them ignored
+    values: np.ndarray  # (samples, CLASSES)
+    weights: dict[str, np.ndarray]
+
+    def may_be_refused(self):
+        is_doubtful = self.loss in DOUBTFUL_LOSSES or self.change in DOUBTFUL_CHANGES
+        decays_a_sum = self.change == "decay" and self.reduction == "sum"
+        return is_doubtful or decays_a_sum or self.length_error != 0
+
+    def saved_weights(self):
+        weights = dict(self.weights)
+        if self.saved == "extra":
+            weights["3.weight"] = np.ones((CLASSES, CLASSES), np.float32)
+        elif self.saved == "missing":
+            del weights["2.bias"]
+        elif self.saved == "resized":
+            weights["2.bias"] = np.ones(CLASSES + 1, np.float32)
+        return weights
+
+    def __str__(self):
+        settings = {name: value for name, value in self._asdict().items() if not isinstance(value, np.ndarray | dict)}
+        return str(settings | {"samples": len(self.inputs), "has_class_weights": self.class_weights is not None})
+
+
+def generate(seed):
+    """Consecutive seeds go through all losses."""
+    random = np.random.default_rng(seed)
+
+    def one_of(*choices):
+        return choices[random.integers(len(choices))]
+
+    def normal(*shape):
+        return random.normal(0, 0.7, shape).astype(np.float32)
+
+    losses, batch = LOSSES + DOUBTFUL_LOSSES, one_of(6, 8, 12)
+    samples = 2 * batch + one_of(0, 1, 2, 5)
+    labels = random.integers(CLASSES, size=(samples, 2))
+    is_ignored = random.random(labels.shape) < one_of(0, 0.3, 0.7)
+    is_ignored[::batch] = False  # In a plain loop, a batch without labels has the loss NaN.
+    values = normal(samples, CLASSES)
+    values[::batch, 0] = 1
+    source = one_of("indexed", "indexed", "stream", "sized stream")
+    shapes = {"0.weight": (HIDDEN, FEATURES), "0.bias": (HIDDEN,), "2.weight": (CLASSES, HIDDEN), "2.bias": (CLASSES,)}
+    return Job(
+        seed=seed,
+        loss=losses[seed % len(losses)],
+        reduction=one_of("mean", "mean", "sum"),
+        smoothing=one_of(0.0, 0.1),
+        clip=one_of(None, None, 0.3),
+        change=one_of(None, None, None, one_of(*CHANGES), one_of(*DOUBTFUL_CHANGES)),
+        batch=batch,
+        micro_batch=one_of(1, 2, 3, 4, 5, batch),
+        source=source,
+        length_error=one_of(0, 0, -batch, 3) if source == "sized stream" else 0,
+        saved=one_of(*[None] * 6, "fitting", one_of("extra", "missing", "resized")),
+        class_weights=one_of(None, random.uniform(0.05, 5, CLASSES).astype(np.float32)),
+        inputs=normal(samples, FEATURES),
+        labels=np.where(is_ignored, IGNORED, labels),
+        values=values,
+        weights={name: normal(*shape) for name, shape in shapes.items()},
+    )

@@ -1,0 +1,219 @@
+# SPDX-License-Identifier: MIT
+"""Each generated job gives the weights of a plain PyTorch loop over whole batches, or is refused.
+
+To test a further class, add a function that trains a `Job` and returns the weights by name, and pass it to `check`.
+"""
+
+import contextlib
+import functools
+import io
+import tempfile
+import unittest
+
+import numpy as np
+import torch
+from children import Child, forked
+from elastic_case import GroupCase
+from gradwire import InputError
+from gradwire.torch import Elastic, Split
+from plain_loop_cases import CLASSES, DOUBTFUL_LOSSES, FEATURES, HIDDEN, IGNORED, LOSSES, generate
+from safetensors.numpy import save_file
+from torch import nn
+from torch.nn import functional
+from torch.utils.data import DataLoader, IterableDataset, TensorDataset
+
+torch.set_num_threads(1)
+EPOCHS, ROUND = 2, len(LOSSES + DOUBTFUL_LOSSES)
+sgd = functools.partial(torch.optim.SGD, lr=0.05, momentum=0.5)  # Unlike Adam, it shows a wrong scale.
+
+
+def loss_of(job, outputs, targets, parameters=()):
+    """Split takes one tensor of targets, so that has the labels and then the values."""
+    tokens, values = targets[:, :2].long(), targets[:, 2:]
+    labels, mask, squares = tokens[:, 0], values > 0.5, (outputs - values).square()
+    weight = None if job.class_weights is None else torch.from_numpy(job.class_weights)
+    reduced = {"reduction": job.reduction}
+    cross_entropy = functools.partial(functional.cross_entropy, weight=weight, label_smoothing=job.smoothing)
+    losses = {
+        "cross entropy": lambda: cross_entropy(outputs, labels, **reduced),
+        "tokens": lambda: cross_entropy(torch.stack([outputs, -outputs], 2), tokens, **reduced),
+        "probabilities": lambda: functional.cross_entropy(outputs, values.softmax(1), weight, **reduced),
+        "likelihood and penalty": lambda: (
+            2 * functional.nll_loss(outputs.log_softmax(1), labels, weight)
+            + sum(0.01 * each.square().sum() + 0.01 * each.norm() for each in parameters)
+        ),
+        "binary": lambda: functional.binary_cross_entropy_with_logits(outputs, mask.float(), weight, **reduced),
+        "squared error": lambda: functional.mse_loss(outputs, values, **reduced),
+        "absolute error": lambda: functional.l1_loss(outputs, values, **reduced),
+        "weighted squares": lambda: functional.mse_loss(outputs, values, weight=values.abs(), **reduced),
+        "selected squares": lambda: functional.mse_loss(outputs[mask], values[mask], **reduced),
+        "masked quotient": lambda: (squares * mask).sum() / mask.sum().clamp(min=1),
+        "guarded": lambda: cross_entropy(outputs, labels) if (labels != IGNORED).any() else outputs.sum() * 0,
+        "squares by hand": lambda: getattr(squares, job.reduction)(),
+        "mean of columns": lambda: squares.mean(0).sum(),
+        "divided by samples": lambda: (cross_entropy(outputs, labels, reduction="sum") + squares.sum()) / len(labels),
+        "divergence": lambda: functional.kl_div(outputs.log_softmax(1), values.softmax(1), reduction="batchmean"),
+        "two means": lambda: (squares.mean() + functional.cross_entropy(outputs, values.argmax(1))) / 2,
+        "each sample": lambda: torch.stack([row.sum() for row in squares]).mean(),
+        "root": lambda: squares.mean().sqrt(),
+        "dice": lambda: 1 - (outputs.sigmoid() * mask).sum() / (outputs.sigmoid().sum() + mask.sum()),
+        "labels and samples": lambda: cross_entropy(outputs, labels) + squares.mean(),
+        "sum and mean": lambda: squares.mean() + outputs.abs().sum(),
+        "scaled sum": lambda: (0.5 if job.smoothing else 0.3) * squares.sum(),
+        "fixed divisor": lambda: squares.sum() / job.batch,
+        "reciprocal": lambda: 1 / len(labels) * squares.sum(),
+    }
+    return losses[job.loss]()
+
+
+@torch.no_grad()
+def change_gradient(job, model):
+    matrices = model[0].weight, model[2].weight
+    if job.change == "clip by norm":
+        nn.utils.clip_grad_norm_(model.parameters(), 0.1)
+    elif job.change == "clip by value":
+        nn.utils.clip_grad_value_(model.parameters(), 0.02)
+    elif job.change == "clip one layer":
+        nn.utils.clip_grad_norm_(matrices[0], 0.05)
+    for matrix in matrices:
+        gradient = matrix.grad
+        if job.change == "mask":
+            gradient[1] = 0
+        elif job.change == "decay":
+            gradient += 0.1 * matrix
+        elif job.change == "adaptive clipping":
+            norms = gradient.norm(dim=1, keepdim=True).clamp_min(1e-6)
+            gradient *= (0.02 * matrix.norm(dim=1, keepdim=True) / norms).clamp_max(1)
+        elif job.change == "largest only":
+            gradient *= gradient.abs() > gradient.abs().median()
+
+
+def data_of(job):
+    targets = np.concatenate([job.labels.astype(np.float32), job.values], 1)
+    samples = TensorDataset(torch.from_numpy(job.inputs), torch.from_numpy(targets))
+
+    class Stream(IterableDataset):
+        def __iter__(self):
+            return iter(samples)
+
+    class Sized(Stream):
+        def __len__(self):
+            return len(samples) + job.length_error
+
+    return {"indexed": samples, "stream": Stream(), "sized stream": Sized()}[job.source]
+
+
+def network(weights=None):
+    model = nn.Sequential(nn.Linear(FEATURES, HIDDEN), nn.Tanh(), nn.Linear(HIDDEN, CLASSES))
+    if weights:
+        model.load_state_dict({name: torch.from_numpy(value) for name, value in weights.items()})
+    return model
+
+
+def plain_loop(job, *, has_penalty=True):
+    """Returns None if the saved weights do not fit."""
+    try:
+        model = network(job.saved_weights())
+    except RuntimeError:
+        return None
+    optimizer = sgd(model.parameters())
+    for inputs, targets in [batch for _ in range(EPOCHS) for batch in DataLoader(data_of(job), job.batch)]:
+        optimizer.zero_grad()
+        loss_of(job, model(inputs), targets, list(model.parameters()) * has_penalty).backward()
+        change_gradient(job, model)
+        if job.clip:
+            nn.utils.clip_grad_norm_(model.parameters(), job.clip)
+        optimizer.step()
+    return model.state_dict()
+
+
+def loop_of(job):
+    return {"batch": job.batch, "micro_batch": job.micro_batch, "epochs": EPOCHS, "shuffle": False}
+
+
+def elastic(job, **options):
+    model = network(job.weights)
+    options = {"mode": (None, "sync")[job.seed % 2], "checkpoint": False, "progress": False, **options}
+    with Elastic(model, sgd(model.parameters()), clip=job.clip, **options) as run:
+        for inputs, targets in run.batches(data_of(job), **loop_of(job)):
+            loss = loss_of(job, model(inputs), targets, list(model.parameters()))
+            loss.backward()
+            change_gradient(job, model)
+            run.step(loss if job.seed % 3 else None)
+    return model.state_dict()
+
+
+def split(job):
+    model, path = network(job.weights), None
+    if job.saved:
+        model, path = network(), f"{tempfile.mkdtemp(dir='.')}/weights.safetensors"
+        save_file(job.saved_weights(), path)
+    with Split(model, weights=path, loss=functools.partial(loss_of, job), checkpoint=False, progress=False) as run:
+        list(run.train(data_of(job), optimizer=sgd, clip=job.clip, **loop_of(job)))
+        return {name: tensor.detach() for name, tensor in run.state_dict().items()}
+
+
+def indexed(job):
+    return job._replace(source="indexed", length_error=0)
+
+
+class Case(GroupCase):
+    def check(self, train, jobs, oracle=plain_loop):
+        for job in jobs:
+            with self.subTest(str(job)), contextlib.redirect_stderr(io.StringIO()):
+                expected = oracle(job)
+                try:
+                    weights = train(job)
+                except InputError:
+                    if expected and not job.may_be_refused():
+                        raise
+                    continue
+                self.assertIsNotNone(expected, "weights that do not fit were accepted")
+                for name, value in expected.items():
+                    np.testing.assert_allclose(weights[name], value, rtol=2e-4, atol=2e-5)
+
+    def check_elastic(self, seeds):
+        self.check(elastic, [generate(seed)._replace(saved=None) for seed in seeds])
+
+    def check_split(self, seeds):
+        """Split has no loop in which a script could change gradients, and its loss gets no parameters."""
+        jobs = [indexed(generate(seed))._replace(change=None) for seed in seeds]
+        self.check(split, jobs, functools.partial(plain_loop, has_penalty=False))
+
+    def check_group(self, seeds):
+        def in_group(job):
+            address = self.coordinator(2)
+            first, second = (Child(self, elastic, job, mode="sync", join=address) for _ in range(2))
+            torch.testing.assert_close(first.result(), second.result(), rtol=0, atol=0)
+            return first.result()
+
+        jobs = [indexed(generate(seed))._replace(saved=None) for seed in seeds]
+        accepted = [job for job in jobs if not job.may_be_refused()]
+        self.check(in_group, accepted, lambda job: Child(self, plain_loop, job).result())
+
+
+class Quick(Case):
+    @forked
+    def test_elastic(self):
+        self.check_elastic(range(ROUND))
+
+    @forked
+    def test_split(self):
+        self.check_split(range(2))
+
+
+class Many(Case):
+    @forked
+    def test_elastic(self):
+        self.check_elastic(range(ROUND, 15 * ROUND))
+
+    @forked
+    def test_split(self):
+        self.check_split(range(2, 4 * ROUND))
+
+    def test_a_group(self):
+        self.check_group(range(2 * ROUND))
+
+
+if __name__ == "__main__":
+    unittest.main()
