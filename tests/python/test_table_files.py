@@ -165,6 +165,16 @@ class SameResults(Case):
         self.train("t.csv", "--label", "kind", "--set", 'data.columns.categorical=["shift"]')
         self.assert_all_equal({name: self.command("predict", "t.csv.run", name).stdout for name in names})
 
+    def test_periods_are_read_as_pandas_writes_them(self):
+        days = TABLE.day.dt
+        frame = pd.DataFrame({"month": days.to_period("M"), "quarter": days.to_period("Q-MAR"), "kind": TABLE.kind})
+        names = [f"t.{suffix}" for suffix in ("csv", "parquet", "feather")]
+        for name in names:
+            WRITERS[name[2:]](frame, self.dir / name)
+        self.assert_all_equal({name: self.train(name, "--label", "kind") for name in names})
+        model = gradwire.Model.load(self.dir / "t.csv.run")
+        np.testing.assert_array_equal(model.predict_proba(self.dir / "t.parquet"), model.predict_proba(frame))
+
     def test_further_types_of_arrow(self):
         numbers = RANDOM.integers(0, 10**6, ROWS).tolist()
         zone = datetime.timezone(datetime.timedelta(hours=2))

@@ -115,7 +115,19 @@ class _Converter:
         texts = [None if cell is None else _python_text(cell) for cell in column.to_pylist()]
         return self._arrow.array(texts, "large_string")
 
-    def _decoded(self, column: Any) -> Any:
+    def _periods(self, column: Any, frequency: str) -> Any:
+        """pandas stores a period as a count since 1970, and only pandas knows the text of every frequency."""
+        pandas = _libraries.load("pandas", "A column of periods")
+        counts = column.combine_chunks().cast("int64").dictionary_encode()
+        texts = [str(pandas.Period(ordinal=count, freq=frequency)) for count in counts.dictionary.to_pylist()]
+        return self._arrow.chunked_array([self._arrow.array(texts, "large_string").take(counts.indices)])
+
+    def _decoded(self, field: Any, column: Any) -> Any:
+        metadata = field.metadata or {}
+        if metadata.get(b"ARROW:extension:name") == b"pandas.period":
+            return self._periods(column, json.loads(metadata[b"ARROW:extension:metadata"])["freq"])
+        if getattr(column.type, "extension_name", None) == "pandas.period":  # once pandas has registered the type
+            return self._periods(column, column.type.freq)
         if not self._types.is_dictionary(column.type):
             return column
         values = "large_string" if str(column.type.value_type) == "string_view" else column.type.value_type
@@ -125,7 +137,7 @@ class _Converter:
         if nested := next((field.name for field in table.schema if self._types.is_nested(field.type)), None):
             advice = "to use their values, give each its own column"
             stream.line(f"warning lists and objects, such as those of '{nested:.60}', were read as text; {advice}")
-        columns = list(map(self._decoded, table.columns))
+        columns = list(map(self._decoded, table.schema, table.columns))
         numbers = list(map(self._numbers, columns))
         texts = [self._printable(column) for column, values in zip(columns, numbers, strict=True) if values is None]
 
