@@ -69,6 +69,13 @@ int nn_load_fail_standardized(const struct load *load, uint64_t id);
 /* Reports why the samples had to be copied, as in "for data.validation", and returns NN_ENOMEM. */
 int nn_load_fail_copy(const struct load *load, const char *purpose);
 
+/* Whether training data with two plausible readings is refused.  A run that has begun accepts
+ * unusable data, and so keeps the reading that it began with. */
+static inline bool load_refuses_doubts(const struct load *load)
+{
+    return load->fit && !load->options->csv.is_unchecked && !load->options->accepts_unusable;
+}
+
 static inline int load_no_memory(const struct load *load)
 {
     return file_no_memory(load->error, load->path);

@@ -12,6 +12,7 @@ enum {
     CHUNK = 1 << 22,
     BLOCK = 64,
     REMEDY_MAX = 128,
+    EXCERPT_MAX = 4096,
     ESCAPE = 0x1b,
     GROWTH = 3 /* bytes of UTF-8 for one of the source */
 };
@@ -85,8 +86,7 @@ static const char *marked_encoding(const struct file_bytes *text)
 /* ISO 2022 uses only seven bits, so it passes for UTF-8, but its escapes give it away. */
 static bool is_iso_2022(const struct file_bytes *text, const char *named)
 {
-    return named && strstr(named, "2022") && text->len > 0 && !marked_encoding(text) &&
-           memchr(text->at, ESCAPE, text->len);
+    return strstr(named, "2022") && text->len > 0 && memchr(text->at, ESCAPE, text->len);
 }
 
 static size_t line_at(const uint8_t *text, size_t at)
@@ -149,13 +149,82 @@ static int refuse(const struct file_bytes *text, const struct decoding *how, siz
                      line, is_named ? how->named : "UTF-8", remedy);
 }
 
+/* Begins shortly before the first byte that is not ASCII; without one, it is empty.  It ends with a
+ * byte such as a comma or a line feed, which no encoding uses within a character. */
+static struct file_bytes excerpt_of(const struct file_bytes *text)
+{
+    size_t from = 0;
+
+    while (text->len - from >= BLOCK && is_ascii(text->at + from))
+        from += BLOCK;
+    while (from < text->len && text->at[from] < 0x80)
+        from++;
+    if (from == text->len)
+        return (struct file_bytes){.len = 0};
+    from -= from < BLOCK ? from : BLOCK;
+    size_t len = text->len - from < EXCERPT_MAX ? text->len - from : EXCERPT_MAX;
+    while (from + len < text->len && len > 0 && text->at[from + len - 1] > ',')
+        len--;
+    return (struct file_bytes){.at = text->at + from, .len = len};
+}
+
+static size_t count_characters(const char *utf8, size_t len)
+{
+    size_t count = 0;
+
+    for (size_t i = 0; i < len; i++)
+        count += (utf8[i] & 0xc0) != 0x80;
+    return count;
+}
+
+/* A table in any other encoding, such as UTF-16, is never valid UTF-8. */
+static bool extends_ascii(const char *encoding)
+{
+    char out[GROWTH];
+    size_t len = sizeof out;
+
+    return nn_encoding_convert(encoding, (uint8_t[]){','}, 1, out, &len) && out[0] == ',';
+}
+
+enum reading { READ_UTF8, READ_NAMED, READ_EITHER };
+
+/* For valid UTF-8.  Text in an encoding such as GBK may be that by chance if it has few different
+ * words.  With one byte for each character, it would be nonsense. */
+static enum reading choose_reading(const struct file_bytes *text, const struct decoding *how)
+{
+    char other[GROWTH * EXCERPT_MAX];
+    size_t len = sizeof other;
+
+    if (!how->named || !*how->named || strcmp(how->named, "UTF-8") == 0 || marked_encoding(text))
+        return READ_UTF8;
+    if (is_iso_2022(text, how->named))
+        return READ_NAMED;
+    const struct file_bytes excerpt = excerpt_of(text);
+    if (excerpt.len == 0 || !extends_ascii(how->named) ||
+        !nn_encoding_convert(how->named, excerpt.at, excerpt.len, other, &len) ||
+        (len == excerpt.len && memcmp(other, excerpt.at, len) == 0))
+        return READ_UTF8;
+    if (how->count_known && how->count_known(other, len, how->arg) >
+                                how->count_known((const char *)excerpt.at, excerpt.len, how->arg))
+        return READ_NAMED;
+    const bool has_multibyte = count_characters(other, len) < excerpt.len;
+    return how->refuses_doubt && has_multibyte ? READ_EITHER : READ_UTF8;
+}
+
 int nn_encoding_decode(struct file_bytes *text, const struct decoding *how, struct nn_notes *notes,
                        struct nn_error *error)
 {
     const size_t valid = valid_len(text);
+    const enum reading reading = valid == text->len ? choose_reading(text, how) : READ_NAMED;
 
-    if (valid == text->len && !is_iso_2022(text, how->named))
+    if (reading == READ_UTF8)
         return NN_OK;
+    if (reading == READ_EITHER) {
+        return file_fail(error, NN_EFORMAT, how->path,
+                         "is valid both in UTF-8 and in the named encoding %.60s; if it is UTF-8, "
+                         "name that encoding, and otherwise save it as UTF-8",
+                         how->named);
+    }
     const char *marked = marked_encoding(text), *encoding = marked ? marked : how->named;
     size_t line = line_at(text->at, valid);
 

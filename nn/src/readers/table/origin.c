@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: MIT */
+#define _GNU_SOURCE /* memmem */
 #include "origin.h"
 
 #include "../io/encoding.h"
@@ -74,6 +75,30 @@ static const char *encoding_option(const struct load *load)
     return load->contents ? NULL : "--set data.csv.encoding=";
 }
 
+static size_t count_present(const struct names *names, const char *text, size_t len)
+{
+    size_t count = 0;
+
+    for (size_t i = 0; i < names->count; i++) {
+        const char *name = nn_names_at(names, i);
+
+        count += memmem(text, len, name, strlen(name)) != NULL;
+    }
+    return count;
+}
+
+/* How many of a schema's column names, categories, words and classes occur in the text. */
+static size_t count_known(const char *text, size_t len, const void *arg)
+{
+    const struct nn_schema *schema = arg;
+    size_t count =
+        count_present(&schema->names, text, len) + count_present(&schema->classes, text, len);
+
+    for (size_t i = 0; i < schema->names.count; i++)
+        count += count_present(&schema->columns[i].categories, text, len);
+    return count;
+}
+
 static int convert(struct origin *origin, enum nn_converted_format format, struct file_bytes *text)
 {
     const struct load *load = &origin->load;
@@ -126,7 +151,12 @@ static int detect(struct origin *origin, struct file_bytes *text)
         return nn_load_fail(load, "%s", binary);
     if (nn_foreign_is_zip(text->at, text->len))
         return nn_load_fail(load, "is a ZIP archive; unpack it first");
-    const struct decoding how = {load->path, load->options->csv.encoding, encoding_option(load)};
+    const struct decoding how = {.path = load->path,
+                                 .named = load->options->csv.encoding,
+                                 .option = encoding_option(load),
+                                 .count_known = count_known,
+                                 .arg = load->schema,
+                                 .refuses_doubt = load->is_matrix || load_refuses_doubts(load)};
     const int err = nn_encoding_decode(text, &how, load->notes, load->error);
     if (err)
         return err;
