@@ -26,6 +26,10 @@ static const double margin_spans = 0.5;
 /* A counter may go on for as long again as in training.  Another unit lies further away. */
 static const double unusable_spans = 1;
 
+/* How many times smaller than is typical the values in a smaller unit are.  Within the training
+ * range it takes more, because the lowest rows of a table are ordinary data. */
+static const double smaller_below_range = 5, smaller_within_range = 20;
+
 /* The robust encoding keeps only a column's median and quartiles, so these limits are wide. */
 static const double standardized_center_max = 0.5;
 static const double standardized_scale_min = 0.5, standardized_scale_max = 1.5;
@@ -320,22 +324,87 @@ static void warn_of_all(const struct load *load, const struct layout *layout,
                         "%zu columns in all have values far outside their training range", columns);
 }
 
-/* Most tables have nothing to find, and this sees that much faster than looking at each value. */
-static bool is_ordinary(const struct layout *layout, const struct nn_dataset *data)
+/* The size of a typical training value, as the file wrote it. */
+static double typical_size(const struct field *field)
 {
-    const bool has_gaps = !nn_all_finite(dataset_floats(data), data->count * data->inputs);
-    float *lows = has_gaps ? NULL : calloc(2 * data->inputs, sizeof *lows);
+    const struct moments *moments = field->moments;
+    const bool is_centered = field->column->low < 0 || moments->mean == 0;
+
+    return nn_schema_undo_log(field->column,
+                              fmax(fabs(moments->mean), is_centered ? moments->deviation : 0));
+}
+
+static bool has_fractions(const struct field *field, const struct nn_dataset *data)
+{
+    static const double tolerance = 1e-4; /* a logarithm has rounded the values */
+    const float *values = dataset_floats(data) + field->at;
+
+    for (size_t row = 0; row < data->count; row++) {
+        const double value = nn_schema_undo_log(field->column, (double)values[row * data->inputs]);
+
+        if (fabs(value - round(value)) > tolerance * fabs(value))
+            return true;
+    }
+    return false;
+}
+
+/* Training had few values of a smaller size than this, apart from 0.  Whole numbers within its
+ * range are no sign of a division, and the basic encoding's mean is not typical enough to judge. */
+static double small_limit(const struct load *load, const struct field *field, bool is_divided)
+{
+    const struct schema_column *column = field->column;
+    const double typical = typical_size(field);
+    const double nearest = nn_schema_undo_log(column, fmax(column->low, -column->high));
+    const double below = fmin(nearest, typical / smaller_below_range);
+    double within = load->schema->is_robust && is_divided ? typical / smaller_within_range : 0;
+
+    if (column->low >= 0 && column->knot_count > 1)
+        within = fmin(within, nn_schema_undo_log(column, column->knots[1]));
+    return fmax(below, within);
+}
+
+/* A smaller unit moves values towards 0, which is seldom far outside the range.  low and high are
+ * the column's extremes in this data. */
+static int check_smaller_unit(const struct load *load, const struct field *field,
+                              const struct nn_dataset *data, double low, double high)
+{
+    const struct schema_column *column = field->column;
+    const float *values = dataset_floats(data) + field->at;
+    uint64_t present = 0, small = 0;
+    char first[VALUE_TEXT_MAX], last[VALUE_TEXT_MAX];
+
+    if (column->role != ROLE_NUMBER || !column->has_range || column->offset != 0 ||
+        !field->moments || has_no_effect(load, field) || low >= high ||
+        nn_schema_undo_log(column, fmax(high, -low)) >= typical_size(field))
+        return NN_OK;
+    const double limit = small_limit(load, field, has_fractions(field, data));
+    for (size_t row = 0; row < data->count; row++) {
+        const double size = fabs(nn_schema_undo_log(column, (double)values[row * data->inputs]));
+
+        present += size > 0;
+        small += size > 0 && size < limit;
+    }
+    if (small < UNUSABLE_VALUES_MIN || 10 * small < 9 * present)
+        return NN_OK;
+    return nn_unusable_report(load, true,
+                              "column '%.60s' has values from %s to %s, where %g was typical in "
+                              "training; write it in the unit of the training data",
+                              field->name, show(column, low, first), show(column, high, last),
+                              typical_size(field));
+}
+
+/* Most tables have nothing to find, and this sees that much faster than looking at each value. */
+static bool is_ordinary(const struct layout *layout, const struct nn_dataset *data,
+                        const float *lows, const float *highs)
+{
     size_t ordinary = 0;
 
-    if (!lows)
+    if (!nn_all_finite(dataset_floats(data), data->count * data->inputs))
         return false;
-    float *highs = lows + data->inputs;
-    find_extremes(data, lows, highs);
     for (const struct field *field = layout->fields; field < layout->fields + layout->count;
          field++)
         ordinary +=
             !is_far(field, (double)lows[field->at]) && !is_far(field, (double)highs[field->at]);
-    free(lows);
     return ordinary == layout->count;
 }
 
@@ -363,6 +432,27 @@ static int check_columns(const struct load *load, const struct layout *layout,
     return err;
 }
 
+static int check_values(const struct load *load, const struct layout *layout,
+                        const struct nn_dataset *data)
+{
+    const bool shows_units = data->count >= UNUSABLE_VALUES_MIN;
+    float *lows = calloc(2 * data->inputs, sizeof *lows);
+
+    if (!lows)
+        return load_no_memory(load);
+    float *highs = lows + data->inputs;
+    find_extremes(data, lows, highs);
+    int err = is_ordinary(layout, data, lows, highs) ? NN_OK : check_columns(load, layout, data);
+    for (size_t i = 0; !err && shows_units && i < layout->count; i++) {
+        const struct field *field = &layout->fields[i];
+
+        err = check_smaller_unit(load, field, data, (double)lows[field->at],
+                                 (double)highs[field->at]);
+    }
+    free(lows);
+    return err;
+}
+
 int nn_ranges_check(const struct load *load, const struct nn_dataset *data)
 {
     struct layout layout;
@@ -374,8 +464,8 @@ int nn_ranges_check(const struct load *load, const struct nn_dataset *data)
         err = NN_OK; /* scaling refuses samples of the wrong size */
     else if (err)
         err = load_no_memory(load);
-    else if (!is_ordinary(&layout, data))
-        err = check_columns(load, &layout, data);
+    else
+        err = check_values(load, &layout, data);
     nn_layout_close(&layout);
     return err;
 }
