@@ -155,7 +155,8 @@ static bool is_left_out(struct choice *choice)
 static bool is_categorical(struct choice *choice)
 {
     const struct nn_column *column = choice->column;
-    const bool is_code = column->kind == NN_COLUMN_INTEGER && column->hints.is_code;
+    const bool is_code = (column->kind == NN_COLUMN_INTEGER || column->kind == NN_COLUMN_REAL) &&
+                         column->hints.is_code;
     const bool is_mixed =
         column->kind == NN_COLUMN_MIXED && column->distinct <= MIXED_CATEGORIES_MAX;
     const bool is_chosen = is_given(choice, "categorical");
@@ -327,7 +328,9 @@ int init_columns_choose(const struct args *args, struct config_data *data,
                                          .drops_identifiers = choice.drops_identifiers};
     fflush(stdout); /* in a log, warnings and errors then follow the columns */
     init_remedies_warn(&choices);
-    const int err = init_remedies_refuse_leak(&choices, error);
+    int err = init_remedies_refuse_leak(&choices, error);
+    if (!err)
+        err = init_remedies_refuse_sentinel(&choices, error);
     free(verdicts);
     return err;
 }

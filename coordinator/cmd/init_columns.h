@@ -18,8 +18,8 @@ void init_columns_warn_of_format(const struct nn_source *source, const struct nn
 void init_columns_warn_of_dropped_guess(struct config_data *data, const struct nn_profile *profile);
 
 /* Fills the keys of data.columns, and prints a line for each column.  A key of the robust encoding
- * that was given with --set stays as it is.  -1: a column may give the answer away, or out of
- * memory. */
+ * that was given with --set stays as it is.  -1: a column may give the answer away, a target
+ * has two readings, or out of memory. */
 int init_columns_choose(const struct args *args, struct config_data *data,
                         const struct nn_profile *profile, struct nn_error *error);
 

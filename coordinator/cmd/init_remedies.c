@@ -102,6 +102,12 @@ static void warn_of_sentinel(const struct init_choices *choices, size_t idx)
         fprintf(stderr, ", add %s to data.columns.sentinels in the configuration\n", item);
 }
 
+static bool is_doubtful_answer(const struct init_choices *choices, size_t idx)
+{
+    return choices->profile->columns[idx].is_answer && choices->data->csv.check &&
+           choices->verdicts[idx].sentinel == SENTINEL_SUSPECTED;
+}
+
 static bool is_leak(const struct init_choices *choices, size_t idx)
 {
     const struct nn_hints *hints = &choices->profile->columns[idx].hints;
@@ -140,11 +146,38 @@ void init_remedies_warn(const struct init_choices *choices)
 
         if (verdict->is_dropped_identifier)
             warn_of_identifier(choices, idx);
-        if (verdict->sentinel != SENTINEL_NONE)
+        if (verdict->sentinel != SENTINEL_NONE && !is_doubtful_answer(choices, idx))
             warn_of_sentinel(choices, idx);
         if (is_leak(choices, idx))
             warn_of_leak(choices, idx);
     }
+}
+
+int init_remedies_refuse_sentinel(const struct init_choices *choices, struct nn_error *error)
+{
+    const char *sentinels = choices->data->encoding.sentinels;
+    char value[SENTINEL_TEXT_MAX], item[CONFIG_LIST_MAX], list[CONFIG_LIST_MAX];
+    size_t idx = 0;
+
+    while (idx < choices->profile->count && !is_doubtful_answer(choices, idx))
+        idx++;
+    if (idx == choices->profile->count)
+        return 0;
+    const struct nn_column *column = &choices->profile->columns[idx];
+    init_remedies_sentinel_text(column->hints.sentinel, value);
+    text_format(item, sizeof item, "%s=%s", column->name, value);
+    memcpy(list, sentinels, sizeof list);
+    init_list_add(list, item);
+    fprintf(stderr, "if %s is a real value", value);
+    end_with_option("data.columns.sentinels", sentinels);
+    fputs("to skip its rows", stderr);
+    end_with_option("data.columns.sentinels", list);
+    text_format(error->text, sizeof error->text,
+                "%s in column '%.60s' may be a real value or mean missing; set "
+                "data.columns.sentinels to a list without '%.90s' to keep its rows, or with it to "
+                "skip them",
+                value, column->name, item);
+    return -1;
 }
 
 int init_remedies_refuse_leak(const struct init_choices *choices, struct nn_error *error)

@@ -30,6 +30,10 @@ struct init_choices {
 
 void init_remedies_warn(const struct init_choices *choices);
 
+/* -1 if a target has a value that may be real or mean missing, and the user has not decided.
+ * It then prints the option for each reading. */
+int init_remedies_refuse_sentinel(const struct init_choices *choices, struct nn_error *error);
+
 /* -1 if a feature that the user has not named gives the answer away.  The warning has then printed
  * the option that drops it, and this prints the one that keeps it. */
 int init_remedies_refuse_leak(const struct init_choices *choices, struct nn_error *error);

@@ -36,6 +36,10 @@ _PHRASES = (
         r"--set data\.csv\.encoding=([\w-]+)",
         r'fit(..., data={"csv": {"encoding": "\1"}}), or read it yourself with encoding="\1" and pass the data frame',
     ),
+    (
+        r"use --set 'data\.csv\.missing=(\[.*?\])'",
+        r'pass data={"csv": {"missing": \1}} (to an estimator, settings={"data.csv.missing": \1})',
+    ),
     (r"--set data\.csv\.(\w+)=(\w+)", r'data={"csv": {"\1": "\2"}}'),
     (
         r"to skip (the .* images that cannot be read), use --set data\.image\.skip_bad=true",

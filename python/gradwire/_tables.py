@@ -81,7 +81,11 @@ def section(frame: Frame, y: Any, classes: bool, prefix: str, names: Sequence[st
         frame, key = frame.with_answers(answers, names)
     path = Path(prefix + FILE)
     if classes and key in frame.names:
-        _labels.save_beside(path, frame.columns[frame.names.index(key)])
+        labels = frame.columns[frame.names.index(key)]
+        if labels.dtype.kind == "f" and (labels > np.floor(labels)).any():  # `predict` would return them as text
+            raise InputError("y has fractions; to predict a number, use the loss mse, and if they are codes, "
+                             "convert them to text")
+        _labels.save_beside(path, labels)
     return {"table": frame.write(path), answer: key}
 
 

@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+enum { CODE_SAMPLES_MIN = 4 }; /* for each class, on average */
+
 static uint32_t class_count(const struct load *load)
 {
     return load->options->binary ? 2 : load->options->outputs;
@@ -23,7 +25,8 @@ static double number_of(const char *label)
     return nn_cell_number(nn_cell_of(label), '.', &value) ? value : (double)NAN;
 }
 
-static int fit(struct class_map *map, const struct load *load, const struct names *labels)
+static int fit(struct class_map *map, const struct load *load, const struct names *labels,
+               uint64_t samples)
 {
     const uint32_t outputs = load->options->outputs;
     struct names *classes = &load->fit->classes;
@@ -43,10 +46,13 @@ static int fit(struct class_map *map, const struct load *load, const struct name
     if (!nn_names_sort(classes, labels))
         return load_no_memory(load);
     nn_names_show(classes, shown);
-    if (numeric && fraction != NAMES_NONE && load->source->format != NN_FOLDER) {
+    /* Codes such as the diagnosis 401.9 recur, and measurements hardly do. */
+    const bool recur = CODE_SAMPLES_MIN * classes->count <= samples;
+    if (numeric && fraction != NAMES_NONE && !recur && load->source->format != NN_FOLDER) {
         map->bad = fraction;
         snprintf(map->problem, sizeof map->problem,
-                 "is not an integer label; to predict a number, use target or targets");
+                 "is not an integer label; to predict a number, use target or targets, and if "
+                 "the labels are codes, put a letter before each");
         return NN_EFORMAT;
     }
     if (outputs == 0 || classes->count == class_count(load)) {
@@ -105,7 +111,8 @@ static int map_label(struct class_map *map, const struct load *load, const char 
     return NN_EFORMAT;
 }
 
-int nn_classes_map(struct class_map *map, const struct load *load, const struct names *labels)
+int nn_classes_map(struct class_map *map, const struct load *load, const struct names *labels,
+                   uint64_t samples)
 {
     *map = (struct class_map){.classes = calloc(labels->count + 1, sizeof *map->classes),
                               .bad = NAMES_NONE};
@@ -113,7 +120,7 @@ int nn_classes_map(struct class_map *map, const struct load *load, const struct 
         return load_no_memory(load);
     if (labels->count > NN_CLASSES_MAX)
         return nn_load_fail(load, "has more than %d classes, which is the limit", NN_CLASSES_MAX);
-    int err = load->fit ? fit(map, load, labels) : NN_OK;
+    int err = load->fit ? fit(map, load, labels, samples) : NN_OK;
     if (!err && class_count(load) > 0 && load->schema->classes.count > class_count(load))
         return nn_load_fail(load, "the saved preprocessing has %zu classes, but the model has %u",
                             load->schema->classes.count, class_count(load));

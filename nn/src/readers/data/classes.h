@@ -15,8 +15,10 @@ struct class_map {
     char problem[288]; /* what is wrong with that label: "is not ..." */
 };
 
-/* labels: the distinct labels of a file.  Fits the schema's classes first if it is being fitted. */
-int nn_classes_map(struct class_map *map, const struct load *load, const struct names *labels);
+/* labels: the distinct labels of so many samples, or with 0 samples, labels that must not be
+ * fractions.  Fits the schema's classes first if it is being fitted. */
+int nn_classes_map(struct class_map *map, const struct load *load, const struct names *labels,
+                   uint64_t samples);
 
 /* Is this number the index of one of the model's classes? */
 bool nn_classes_is_index(const struct load *load, double label);

@@ -6,6 +6,7 @@
  */
 #include "image_table.h"
 
+#include "../table/encode.h"
 #include "../table/selection.h"
 #include "folder.h"
 #include "split_names.h"
@@ -304,6 +305,8 @@ static int check_answers(const struct frame *frame, const struct selection *sele
                 "is not a number; to predict classes, use label instead of target");
         if (column->missing > 0 && load->options->refuse_missing)
             return nn_frame_fail(frame, column->first_missing, idx, "is a missing value");
+        if (nn_encode_check_blanks(frame, idx))
+            return NN_EFORMAT;
         if (load->fit && nn_names_add(&load->fit->answers, nn_frame_name(frame, idx)) == NAMES_NONE)
             return load_no_memory(load);
     }

@@ -26,7 +26,7 @@ static void widen(struct range *range, double value)
 }
 
 /* Most columns are decided by their first rows. */
-static bool has_narrow_floats(const struct frame *frame, size_t idx)
+bool nn_centering_is_narrow(const struct frame *frame, size_t idx)
 {
     struct range range = {HUGE_VAL, -HUGE_VAL};
 
@@ -66,7 +66,7 @@ int nn_centering_fit(struct schema_column *fitted, struct frame *frame, size_t i
     struct range range = {0, 0};
 
     if (load->options->csv.is_unchecked || column->type != COLUMN_NUMBER || !column->is_rounded ||
-        !has_narrow_floats(frame, idx))
+        !nn_centering_is_narrow(frame, idx))
         return NN_OK;
     const int err = measure_rounded(frame, idx, &range);
     if (err || range.high - range.low <= noise * fabs(range.low))

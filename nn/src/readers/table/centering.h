@@ -8,6 +8,9 @@
 
 #include "frame.h"
 
+/* Do the numbers of a parsed column lie so close together that an offset keeps them apart? */
+bool nn_centering_is_narrow(const struct frame *frame, size_t idx);
+
 /* For column `idx` of a parsed frame, once `fitted` has its settings.  Only a feature of the robust
  * encoding can have an offset, so other columns that lose nearly all their differences are refused.
  */

@@ -144,7 +144,7 @@ static int recode_labels(struct frame *frame, size_t idx)
 {
     struct class_map map;
     size_t row = 0;
-    int err = nn_classes_map(&map, frame->load, &frame->columns[idx].values);
+    int err = nn_classes_map(&map, frame->load, &frame->columns[idx].values, frame->rows);
 
     if (!err)
         recode(frame, idx, map.classes);
@@ -509,7 +509,68 @@ static bool is_convention(const struct frame *frame, const struct names *markers
     return found;
 }
 
-/* A marker that is frequent among labels of text may as well be a class. */
+/* Where the labels are 0 and 1, a gap is no third class.  Where a target is often 0, neither is it
+ * a further way to write that. */
+static bool spells_out_none(const struct frame *frame, size_t idx)
+{
+    const struct frame_column *column = &frame->columns[idx];
+    size_t binary = 0;
+
+    for (size_t row = 0; column->type == COLUMN_NUMBER && row < frame->rows; row++) {
+        if (*cell_at(frame, row, idx) == 0)
+            return true;
+    }
+    for (size_t i = 0; i < column->values.count; i++) {
+        const struct cell label = nn_cell_of(nn_names_at(&column->values, i));
+
+        binary += nn_cell_is_in(label, "0\n1\n0.0\n1.0\ntrue\nfalse");
+    }
+    return binary > 1 && binary == column->values.count;
+}
+
+/* The answer that a table leaves out, such as "no defect" or "no claim", is a usual one. */
+static bool may_be_usual_answer(const struct frame *frame, size_t idx, uint64_t rows)
+{
+    enum { ROWS_MIN = 5, ONE_IN = 10 };
+
+    return load_refuses_doubts(frame->load) && rows >= ROWS_MIN && ONE_IN * rows >= frame->rows &&
+           rows < frame->rows && !spells_out_none(frame, idx);
+}
+
+int nn_encode_check_blanks(const struct frame *frame, size_t idx)
+{
+    const struct load *load = frame->load;
+    const char *given = load->options->csv.missing;
+    const bool is_label = load->source->answers == NN_LABELS;
+    struct frame_walk walk = nn_frame_walk(frame);
+    char markers[128], remedy[192] = "add \"\" to data.csv.missing";
+    uint64_t rows = 0;
+
+    if (!may_be_usual_answer(frame, idx, frame->columns[idx].missing) ||
+        nn_cell_is_in(nn_cell_of(""), given))
+        return NN_OK;
+    while (nn_frame_step(&walk)) {
+        const struct cell cell = nn_frame_cell(frame, &walk.record, idx);
+
+        /* Accountants write a dash for 0. */
+        rows += isnan(*cell_at(frame, walk.row, idx)) &&
+                (cell.len == 0 || nn_cell_is_in(cell, "-\n--\n\u2013\n\u2014"));
+    }
+    nn_record_close(&walk.record);
+    if (!may_be_usual_answer(frame, idx, rows))
+        return NN_OK;
+    if (!given || !*given) {
+        list_other_markers(frame, &(struct names){.count = 0}, markers, sizeof markers);
+        snprintf(remedy, sizeof remedy, "use --set 'data.csv.missing=[%s]'", markers);
+    }
+    return nn_load_fail(load,
+                        "column '%.60s' is blank in %" PRIu64 " of %zu rows, which may mean %s or "
+                        "missing; fill these cells in, or to skip their rows, %s",
+                        nn_frame_name(frame, idx), rows, frame->rows, is_label ? "a class" : "0",
+                        remedy);
+}
+
+/* A marker that is frequent among the labels may as well be a class. */
 static bool may_be_class(const struct frame *frame, size_t idx, const struct names *markers,
                          uint64_t rows)
 {
@@ -523,8 +584,10 @@ static bool may_be_class(const struct frame *frame, size_t idx, const struct nam
 
         has_words |= !nn_cell_is_number(label) && !nn_cell_is_in(label, "true\nfalse");
     }
-    return load->fit && !load->options->csv.is_unchecked && has_words && rows >= ROWS_MIN &&
-           ONE_IN * rows >= frame->rows && !is_convention(frame, markers);
+    const bool is_frequent_word = load->fit && !load->options->csv.is_unchecked && has_words &&
+                                  rows >= ROWS_MIN && ONE_IN * rows >= frame->rows;
+    return (is_frequent_word || may_be_usual_answer(frame, idx, rows)) &&
+           !is_convention(frame, markers);
 }
 
 static int report_missing_labels(const struct frame *frame, size_t idx, const struct names *markers,
@@ -751,6 +814,8 @@ static int encode_frame(struct nn_dataset *data, struct frame *frame,
         if (feature->categories)
             err = recode_categories(frame, feature);
     }
+    for (size_t i = 0; !err && i < selection->answer_count; i++)
+        err = nn_encode_check_blanks(frame, selection->answers[i]);
     if (load->schema->is_robust)
         data->inputs = nn_schema_table_inputs(load->schema);
     if (load->source->answers == NN_TARGETS)

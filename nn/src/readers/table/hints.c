@@ -5,6 +5,7 @@
 #include "../../base/sort.h"
 #include "../text/date.h"
 #include "../text/words.h"
+#include "centering.h"
 
 #include <math.h>
 #include <stdlib.h>
@@ -16,10 +17,10 @@ enum {
     SENTENCE_WORDS = 3,      /* twice as many in texts that recur, which may be categories */
     BAD_DATES_ONE_IN = 1000, /* so few are typing errors */
     ROWS_MIN = 20,           /* fewer show no pattern */
-    CODES_MIN = 10,
-    CLASSES_LIKELY = 20,  /* an integer column with more values is a measurement */
-    CODE_ROWS = 4,        /* for each code, on average */
-    MEASUREMENT_MIN = 20, /* distinct values */
+    CLASSES_LIKELY = 20,     /* an integer column with more values is a measurement */
+    CODE_ROWS = 4,           /* for each code, on average */
+    MEASUREMENT_MIN = 20,    /* distinct values */
+    DECIMAL_CODE_LIMIT = 10000,
     SENTINEL_SPANS = 5,
     SENTINEL_ROWS = 5, /* with an extreme that is no usual marker */
     YEAR_MIN = 1900,
@@ -40,7 +41,7 @@ struct ranges {
 };
 
 struct survey {
-    const struct frame *frame;
+    struct frame *frame;
     struct ranges ranges;
     size_t answer; /* the first column of labels or targets, or NAMES_NONE */
     bool has_classes;
@@ -390,23 +391,44 @@ static bool has_no_order(const struct survey *survey, float pivot)
 
 static bool has_recurring_codes(const struct survey *survey)
 {
-    return survey->distinct >= CODES_MIN && CODE_ROWS * survey->distinct <= survey->count;
+    return survey->distinct >= HINTS_CODES_MIN && CODE_ROWS * survey->distinct <= survey->count;
 }
 
-/* It may replace the survey's pairs. */
+/* A measurement of a group, such as the air quality of a town, also recurs and may show no order.
+ * Codes such as 250.01 and 401.9 differ from most of those by their name, or by their wide gaps. */
+static bool may_be_decimal_codes(const struct survey *survey, const struct nn_column *column)
+{
+    const bool is_sparse = survey->low >= 1 && survey->high < DECIMAL_CODE_LIMIT &&
+                           survey->high - survey->low >= (float)column->distinct;
+
+    return column->distinct < HINTS_FRACTIONS_COUNTED &&
+           (is_sparse || nn_hints_is_code_name(column->name) ||
+            has_word(column->name, "diagnosis\ndiag\ndx\nicd\nicd9\nprocedure\nsection\nversion"));
+}
+
+/* It may replace the survey's pairs, and the column's cells. */
 static bool is_code(struct survey *survey, const struct nn_column *column, size_t idx, float pivot)
 {
     const uint64_t present = survey->frame->rows - column->missing;
     const uint64_t distinct = column->distinct - column->hints.has_sentinel;
     const bool are_years = survey->low >= YEAR_MIN && survey->high <= YEAR_MAX;
+    const bool has_fractions = column->kind == NN_COLUMN_REAL;
 
-    if (distinct <= 2 || column->distinct > NN_CLASSES_MAX || are_years)
+    if (distinct <= 2 || column->distinct > NN_CLASSES_MAX || are_years ||
+        (has_fractions && !may_be_decimal_codes(survey, column)))
         return false;
-    if (nn_hints_is_code_name(column->name))
+    if (!has_fractions && nn_hints_is_code_name(column->name))
         return 2 * distinct <= present;
+    if (CODE_ROWS * distinct > present)
+        return false;
+    /* Codes that share their first digits differ only after those are subtracted. */
+    const bool is_rounded = fmaxf(survey->high, -survey->low) >= HINTS_ROUNDED_MIN;
+    const struct schema_column centered = {.offset = (double)survey->low};
+    if (is_rounded && nn_centering_apply(&centered, survey->frame, idx))
+        return false;
+    sort_pairs(survey);
     /* A sample of rows meets most of a large table's codes only once. */
-    const bool is_exact = fmaxf(survey->high, -survey->low) < HINTS_ROUNDED_MIN;
-    if (is_exact && CODE_ROWS * distinct <= present && CODE_ROWS * survey->distinct > survey->count)
+    if (is_rounded || CODE_ROWS * survey->distinct > survey->count)
         draw_groups(survey, column, idx);
     return has_recurring_codes(survey) && has_no_order(survey, pivot);
 }
@@ -494,7 +516,13 @@ static void describe_numbers(struct survey *survey, struct nn_column *out, size_
         doubt_identifier(survey, out);
     }
     hints->is_skewed = is_skewed(survey, out->is_answer);
-    hints->is_code = is_integer_feature && !out->is_identifier && is_code(survey, out, idx, pivot);
+    hints->is_code = !out->is_answer && !out->is_identifier &&
+                     (hints->is_code || is_code(survey, out, idx, pivot));
+    /* A price may really be 999, or a debt -999.  A feature keeps such a value in its flag. */
+    if (out->is_answer && hints->has_sentinel && (hints->sentinel > 0 || survey->high <= 0)) {
+        hints->has_sentinel = false;
+        hints->may_have_sentinel = true;
+    }
 }
 
 static bool is_same_cell(const struct frame *frame, size_t row, size_t idx, size_t answer)
@@ -562,7 +590,7 @@ static float find_answer(struct survey *survey, const struct nn_profile *profile
     return survey->count > 0 ? survey->pairs[survey->count / 2].value : 0;
 }
 
-int nn_hints_add(struct nn_profile *profile, const struct frame *frame)
+int nn_hints_add(struct nn_profile *profile, struct frame *frame)
 {
     struct survey *survey = calloc(1, sizeof *survey);
     const struct ranges ranges = measure_ranges(frame);
@@ -580,12 +608,14 @@ int nn_hints_add(struct nn_profile *profile, const struct frame *frame)
         survey->rows[i] = (size_t)nn_order(0, 0, frame->rows, i);
     const float pivot = find_answer(survey, profile);
     for (size_t i = 0; i < profile->count; i++) {
+        if (profile->columns[i].is_answer)
+            find_copies(profile, frame, i);
+    }
+    for (size_t i = 0; i < profile->count; i++) {
         struct nn_column *column = &profile->columns[i];
 
         if (column->kind == NN_COLUMN_EMPTY)
             continue;
-        if (column->is_answer)
-            find_copies(profile, frame, i);
         if (frame->columns[i].type == COLUMN_TEXT)
             describe_text(column, frame, i);
         else

@@ -9,10 +9,16 @@
 /* From this size on, a float stands for several integers. */
 #define HINTS_ROUNDED_MIN 0x1p24f
 
+enum {
+    HINTS_CODES_MIN = 10,          /* fewer values cannot show that they have no order */
+    HINTS_FRACTIONS_COUNTED = 2048 /* with so many distinct values, fractions are measurements */
+};
+
 /* Whether a column with this name, such as "zip" or "storeId", holds codes. */
 bool nn_hints_is_code_name(const char *name);
 
-/* Fills the hints of a profile whose other members describe this parsed frame.  */
-int nn_hints_add(struct nn_profile *profile, const struct frame *frame);
+/* Fills the hints of a profile whose other members describe this parsed frame, and keeps an
+ * is_code that is set.  It may change the cells of features. */
+int nn_hints_add(struct nn_profile *profile, struct frame *frame);
 
 #endif

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: MIT */
 /*
- * Guesses what the columns of a table are.  Only suggestions depend on it, never a trained model.
+ * Guesses what the columns of a table are.  Only suggestions and refusals depend on it, never a
+ * trained model.
  * Every row counts: in a sample, a recurring key looks unique and a rare value is absent.
  */
 #include "profile.h"
 
+#include "centering.h"
 #include "hints.h"
 #include "selection.h"
 
@@ -13,14 +15,21 @@
 #include <string.h>
 
 enum {
-    FRACTIONS_COUNTED = 32, /* distinct values of a column that has fractions */
     INTEGERS_COUNTED = NN_CLASSES_MAX + 1,
+    ROWS_SAMPLED = 1024,
+    RESPELLED_COLUMNS_MAX = 100, /* each column takes a pass over the sampled rows */
     SLOTS_MIN = 64,
     IDENTIFIER_ROWS = 10, /* with fewer, any column may be unique */
     KEY_SMALLEST = 1000,
     YEAR_MIN = 1500,
     YEAR_MAX = 2200
 };
+
+/* Few amounts that recur have eleven digits or more, and nearly the same length in every row. */
+static const float long_code_min = 1e10f, long_code_ratio_max = 100;
+
+/* The Unix times of 2001 to 2039, in seconds. */
+static const float unix_time_min = 1e9f, unix_time_max = 2.2e9f;
 
 /* ---------- counting distinct values ---------- */
 
@@ -82,13 +91,13 @@ static uint32_t key_of(float value)
     return bits;
 }
 
-/* Counts the distinct texts of a numeric column, up to `limit`. */
-static size_t count_spellings(const struct frame *frame, size_t idx, size_t limit)
+/* Counts the distinct texts in the first `rows` rows of a numeric column, up to `limit`. */
+static size_t count_spellings(const struct frame *frame, size_t idx, size_t rows, size_t limit)
 {
     struct frame_walk walk = nn_frame_walk(frame);
     struct key_set seen = {.count = 0};
 
-    while (seen.count < limit && nn_frame_step(&walk)) {
+    while (seen.count < limit && walk.done < rows && nn_frame_step(&walk)) {
         if (isnan(frame->cells[walk.row * frame->width + idx]))
             continue;
         const struct cell cell = nn_frame_cell(frame, &walk.record, idx);
@@ -107,6 +116,7 @@ struct number_counts {
         float low, high;
     } range;
     size_t count, distinct;
+    size_t rounded; /* numbers of a size at which a float stands for several integers */
     bool are_whole;
     bool count_rows; /* each is one more than the one above it */
 };
@@ -126,10 +136,11 @@ static struct number_counts scan_numbers(const struct frame *frame, size_t idx, 
         if (isnan(value))
             continue;
         out.count++;
+        out.rounded += fabsf(value) >= HINTS_ROUNDED_MIN;
         out.range.low = value < out.range.low ? value : out.range.low;
         out.range.high = value > out.range.high ? value : out.range.high;
         out.are_whole = out.are_whole && value == floorf(value);
-        if (seen.count < (out.are_whole ? limit : FRACTIONS_COUNTED))
+        if (seen.count < (out.are_whole ? limit : HINTS_FRACTIONS_COUNTED))
             add_key(&seen, key_of(value));
         else if (!out.are_whole)
             break;
@@ -173,6 +184,58 @@ static bool is_identifier(const struct frame *frame, size_t idx,
     return are_years ? is_key && frame->header.present : is_key || is_serial;
 }
 
+/* In seconds, or in thousandths, millionths or billionths of them. */
+static bool may_be_unix_times(const struct number_counts *numbers)
+{
+    static const float ticks[] = {1, 1e3f, 1e6f, 1e9f};
+    bool fits = false;
+
+    for (size_t i = 0; i < sizeof ticks / sizeof *ticks; i++)
+        fits |= numbers->range.low >= unix_time_min * ticks[i] &&
+                numbers->range.high < unix_time_max * ticks[i];
+    return fits;
+}
+
+/* Counts a column's distinct numbers by their text if they may be long codes; else returns 0. */
+static size_t count_long_codes(const struct frame *frame, size_t idx,
+                               const struct number_counts *numbers)
+{
+    if (!numbers->are_whole || 2 * numbers->distinct > numbers->rounded)
+        return 0;
+    const size_t count = count_spellings(frame, idx, frame->rows, INTEGERS_COUNTED);
+    return count <= NN_CLASSES_MAX && 2 * count <= numbers->count ? count : 0;
+}
+
+/* Does float32 lose a tenth of so many codes?  Amounts fall on the same float only by chance. */
+static bool are_merged(const struct frame *frame, size_t idx, const struct number_counts *numbers,
+                       size_t codes)
+{
+    return 10 * numbers->distinct <= 9 * codes && !may_be_unix_times(numbers) &&
+           !nn_centering_is_narrow(frame, idx);
+}
+
+/* A few values, of which two differ only as text, like the versions 1.1 and 1.10. */
+static bool has_respelled_fractions(const struct frame *frame, size_t idx,
+                                    const struct number_counts *numbers)
+{
+    return !numbers->are_whole && numbers->distinct < HINTS_CODES_MIN &&
+           2 * numbers->distinct < numbers->count && frame->width <= RESPELLED_COLUMNS_MAX &&
+           count_spellings(frame, idx, ROWS_SAMPLED, HINTS_CODES_MIN + 1) > numbers->distinct;
+}
+
+/* Whatever the answers are.  `codes` is the result of count_long_codes. */
+static bool looks_like_codes(const struct frame *frame, size_t idx,
+                             const struct number_counts *numbers, size_t codes)
+{
+    const bool are_long = numbers->range.low >= long_code_min &&
+                          numbers->range.high < long_code_ratio_max * numbers->range.low &&
+                          !may_be_unix_times(numbers);
+
+    if (codes == 0)
+        return has_respelled_fractions(frame, idx, numbers);
+    return (are_long && codes > 1) || are_merged(frame, idx, numbers, codes);
+}
+
 static void describe_numbers(struct nn_column *out, const struct frame *frame, size_t idx)
 {
     const char *name = nn_frame_name(frame, idx);
@@ -180,10 +243,13 @@ static void describe_numbers(struct nn_column *out, const struct frame *frame, s
     const bool may_be_key = may_be_unnamed_key || is_key_name(name) || nn_hints_is_code_name(name);
     const size_t limit = may_be_unnamed_key ? frame->rows : INTEGERS_COUNTED;
     struct number_counts numbers = scan_numbers(frame, idx, limit);
-    const bool is_rounded = fmaxf(numbers.range.high, -numbers.range.low) >= HINTS_ROUNDED_MIN;
+    const size_t codes = count_long_codes(frame, idx, &numbers);
 
-    if (may_be_key && numbers.are_whole && is_rounded && numbers.distinct < limit)
-        numbers.distinct = count_spellings(frame, idx, limit);
+    out->hints.is_code = looks_like_codes(frame, idx, &numbers, codes);
+    if (codes > 0)
+        numbers.distinct = codes;
+    else if (may_be_key && numbers.are_whole && numbers.rounded > 0 && numbers.distinct < limit)
+        numbers.distinct = count_spellings(frame, idx, frame->rows, limit);
     out->distinct = numbers.distinct;
     out->kind = frame->columns[idx].numbers == 0 ? NN_COLUMN_BOOLEAN
                 : numbers.are_whole              ? NN_COLUMN_INTEGER
@@ -257,6 +323,39 @@ size_t nn_profile_likely_answer(const struct frame *frame)
                                                 : NAMES_NONE;
 }
 
+/* Most columns have no large number, which a sample of the rows shows at little cost. */
+static bool has_rounded_integers(const struct frame *frame, size_t idx)
+{
+    const size_t step = frame->rows / ROWS_SAMPLED + 1;
+
+    for (size_t row = 0; frame->columns[idx].is_rounded && row < frame->rows; row += step) {
+        const float size = fabsf(frame->cells[row * frame->width + idx]);
+
+        if (size >= HINTS_ROUNDED_MIN || size > floorf(size))
+            return size >= HINTS_ROUNDED_MIN;
+    }
+    return false;
+}
+
+int nn_profile_check_codes(const struct frame *frame, size_t idx)
+{
+    const struct frame_column *column = &frame->columns[idx];
+
+    if (!load_refuses_doubts(frame->load) || column->type != COLUMN_NUMBER || column->is_answer ||
+        !has_rounded_integers(frame, idx))
+        return NN_OK;
+    const struct number_counts numbers = scan_numbers(frame, idx, INTEGERS_COUNTED);
+    const size_t codes = count_long_codes(frame, idx, &numbers);
+
+    if (!are_merged(frame, idx, &numbers, codes))
+        return NN_OK;
+    return nn_load_fail(frame->load,
+                        "column '%.60s' has %zu different numbers, of which float32 keeps only %zu "
+                        "apart; if they are codes, add it to data.columns.categorical, and if they "
+                        "are amounts, set data.csv.check to false",
+                        nn_frame_name(frame, idx), codes, numbers.distinct);
+}
+
 /* Parses with every type detected, with units removed, and with the values of mixed columns
  * counted. */
 static int parse(struct frame *frame)
@@ -280,7 +379,7 @@ static int parse(struct frame *frame)
     return mixed ? nn_frame_parse(frame) : err;
 }
 
-static int describe_all(struct nn_profile *out, const struct frame *frame)
+static int describe_all(struct nn_profile *out, struct frame *frame)
 {
     const size_t likely = frame->load->source->answers == NN_UNLABELLED
                               ? nn_profile_likely_answer(frame)

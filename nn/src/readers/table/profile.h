@@ -8,6 +8,9 @@
  * not answers already; or NAMES_NONE. */
 size_t nn_profile_likely_answer(const struct frame *frame);
 
+/* Refuses a numeric feature of training data if float32 would merge its recurring values. */
+int nn_profile_check_codes(const struct frame *frame, size_t idx);
+
 /* The work of nn_profile_open. */
 int nn_profile_table(struct nn_profile *out, const struct load *load);
 

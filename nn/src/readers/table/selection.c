@@ -3,6 +3,7 @@
 
 #include "centering.h"
 #include "date_column.h"
+#include "profile.h"
 #include "settings.h"
 #include "spellings.h"
 #include "text_column.h"
@@ -349,6 +350,8 @@ int nn_selection_fit(struct selection *selection, struct frame *frame)
     }
     if (!err && schema->is_robust)
         err = nn_settings_apply(frame);
+    for (size_t i = 0; !err && i < frame->width; i++)
+        err = nn_profile_check_codes(frame, i);
     for (size_t i = 0; !err && i < frame->width; i++)
         err = nn_centering_fit(&schema->columns[i], frame, i);
     return err;

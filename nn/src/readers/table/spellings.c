@@ -119,6 +119,14 @@ int nn_spellings_merge(struct frame *frame, size_t idx)
 
     if (!applies(frame, idx))
         return NN_OK;
+    const char *padded = load_refuses_doubts(frame->load) ? nn_names_padded_twin(values) : NULL;
+    if (padded) {
+        return nn_load_fail(frame->load,
+                            "column '%.60s' has the number '%.40s' with different counts of zeros; "
+                            "if those are different codes, put a letter before each, and if they "
+                            "are the same, set data.csv.check to false",
+                            nn_frame_name(frame, idx), padded);
+    }
     size_t *rows = calloc(values->count + 1, sizeof *rows);
     if (!rows)
         return load_no_memory(frame->load);

@@ -141,6 +141,22 @@ const char *nn_names_lookalike(const struct names *names)
     return NULL;
 }
 
+const char *nn_names_padded_twin(const struct names *names)
+{
+    char key[CELL_TEXT_MAX];
+
+    for (size_t i = 0; i < names->count; i++) {
+        const char *name = nn_names_at(names, i), *point = strchr(name, '.');
+        const bool has_leading = name[0] == '0' && name[1] >= '0' && name[1] <= '9';
+        const bool has_trailing = point && strlen(point) > 2 && name[strlen(name) - 1] == '0';
+
+        if ((has_leading || has_trailing) && isfinite(value_of(name)) &&
+            lookup(names->folded, fold(name, key)) == NAMES_NONE)
+            return name;
+    }
+    return NULL;
+}
+
 struct sort_key {
     double value;
     const char *name;
