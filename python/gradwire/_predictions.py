@@ -3,6 +3,7 @@
 
 import operator
 import os
+import traceback
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
@@ -32,6 +33,12 @@ def check_options(check_values: bool) -> list[str]:
     return [] if check_values else sets({"data.check_values": False})
 
 
+def _is_cross_validating() -> bool:
+    """Whether scikit-learn is predicting a fold, which it does not tell an estimator."""
+    modules = (frame.f_globals.get("__name__") for frame, _ in traceback.walk_stack(None))
+    return "sklearn.model_selection._validation" in modules
+
+
 class Predictor:
     def __init__(self, trained: Trained) -> None:
         self._trained, self._pid = trained, os.getpid()
@@ -58,7 +65,14 @@ class Predictor:
             samples = _data.as_array(x, "x")
             if not samples.flags.forc:
                 samples = np.ascontiguousarray(samples)
-        return self._loaded.predict(samples, wants_scores, check_values, device)
+        try:
+            return self._loaded.predict(samples, wants_scores, check_values, device)
+        except InputError:
+            if not (check_values and _is_cross_validating()):
+                raise
+        # A fold comes from the same table as the training rows, so it has their units and spellings.
+        # If that table is in the order of time, the fold may still differ from them, as its score should show.
+        return self._loaded.predict(samples, wants_scores, False, device)
 
     def numbers(self, x: Data, check_values: bool, device: str | None) -> NDArray[np.float32]:
         """The answers, with a class as its index."""

@@ -16,7 +16,7 @@ import pandas as pd
 from gradwire._native import program
 from gradwire.sklearn import Classifier, Regressor
 from sklearn.datasets import load_iris
-from sklearn.model_selection import cross_val_score
+from sklearn.model_selection import TimeSeriesSplit, cross_val_predict, cross_val_score
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import StandardScaler
 from sklearn.utils.estimator_checks import check_estimator
@@ -71,6 +71,25 @@ class EstimatorTest(unittest.TestCase):
         scores = cross_val_score(make_pipeline(Classifier(**QUICK)), SALES, np.where(SOLD > 62, "high", "low"), cv=2,
                                  scoring="roc_auc")
         self.assertGreater(scores.min(), 0.85)
+
+    def test_folds_in_the_order_of_time_get_scores(self):
+        heat = RANDOM.uniform(0, 30, ROWS).round(1)
+        x = pd.DataFrame({"month": SALES.day.dt.strftime("%Y %B sale"), "week": np.arange(ROWS) // 7, "heat": heat})
+        y, model = 50 + 4 * heat, Regressor(epochs=30, lr=0.01)
+        self.assertGreater(cross_val_score(model, x, y, cv=2).min(), 0.5)
+        errors = cross_val_score(make_pipeline(model), x, y, cv=TimeSeriesSplit(2), scoring="neg_mean_absolute_error")
+        self.assertTrue(np.isfinite(errors).all(), errors)
+        self.assertEqual(len(cross_val_predict(Classifier(**QUICK), x, y > 100, cv=2, method="predict_proba")), ROWS)
+        self.assertRaisesRegex(ValueError, "'heat'.*unit of the training data", model.fit(x, y).predict,
+                               x.assign(heat=heat / 100))
+
+    def test_decimal_codes_are_labels_only_as_text(self):
+        x, codes = SALES[["heat"]].fillna(0), np.where(SOLD > 62, "250.00", "401.9")
+        for samples in (x, x.to_numpy()):
+            model = gradwire.Model(1, [gradwire.layers.dense(2)])
+            self.assertRaisesRegex(ValueError, "to predict a number", model.fit, samples, codes.astype(float))
+            model.fit(samples, codes)
+            self.assertEqual(model.classes_.tolist(), ["250.00", "401.9"])
 
     def test_labels_come_back_as_they_were(self):
         x = np.repeat([[-1.0], [1.0]], 40, axis=0)
