@@ -1,0 +1,246 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: MIT
+"""A generated table gives the result of its plain twin, or is refused with a remedy that gives that result.
+
+The twin has words for the codes and the blanks, the units of training, and UTF-8. Its words sort as the codes do, so
+both tables must train to the same bits. Usage: table_oracle.py SEEDS [CASE...]
+"""
+
+import json
+import pathlib
+import re
+import shlex
+import sys
+
+import numpy as np
+from columns import write
+from gradwire import main
+from user_files import Run, in_new_directory, put, run, write_tensors
+
+ROWS = 480
+UNCHECKED = ("--set", "data.csv.check=false")
+
+
+def trained(table, *words):
+    run("init", write("t.csv", table), *words)
+    return Run("--set", "train.epochs=1")
+
+
+def refusal(table, *words):
+    pathlib.Path("run.json").unlink(missing_ok=True)
+    said = run("init", write("t.csv", table), *words, code=2).stderr
+    assert not pathlib.Path("run.json").exists()
+    return said
+
+
+def remedies(said):
+    return [shlex.split(option) for option in re.findall(r"--set (?:'[^']*'|\S+)", said)]
+
+
+def measured(rng):
+    return rng.normal(size=ROWS).round(3)
+
+
+def renamed(codes, picks):
+    """The codes that `picks` selects, and words in their place. A pick of -1 is a gap."""
+    words = [f"c{rank:03}" for rank in range(len(codes))]
+    return [np.array([*map(str, names), ""])[picks] for names in (codes, words)]
+
+
+def without_rows(table, is_left_out):
+    return {name: values[~is_left_out] for name, values in table.items()}
+
+
+def long_codes(rng, seed):
+    """Barcodes and account numbers. They are codes even if the answer does not show that."""
+    digits = (13, 9, 20, 11, 16, 10)[seed % 6]
+    makers = rng.choice(np.arange(300, 999), rng.integers(2, 5), replace=False).tolist()
+    items = rng.choice(30, rng.integers(2, 20), replace=False).tolist()
+    codes = sorted(maker * 10 ** (digits - 3) + item for maker in makers for item in [*items, items[0] + 30])
+    picks, x = rng.integers(-(seed % 2), len(codes), ROWS), measured(rng)
+    effect = rng.normal(size=len(codes))[picks]
+    y = (effect * x if rng.random() < 0.5 else effect + x).round(3)
+    coded, plain = renamed(codes, picks)
+    assert trained({"item": coded, "x": x, "y": y}, "--target", "y").hash == (
+        trained({"item": plain, "x": x, "y": y}, "--target", "y").hash
+    )
+    if digits > 9:  # A list of the user's replaces the choice of init.
+        said = refusal({"item": coded, "x": x, "y": y}, "--target", "y", "--set", "data.columns.categorical=[]")
+        assert "'item'" in said and "data.columns.categorical" in said, said
+
+
+def unordered_codes(rng, seed):
+    """Diagnoses, and the items of one maker. Only the answers tell them from measurements."""
+    numbers = np.sort(rng.choice(np.arange(10_000, 99_999), 60, replace=False)).tolist()
+    codes = [400_000_000 + number // 100 for number in numbers] if seed % 2 else [number / 100 for number in numbers]
+    codes = sorted(set(codes))
+    picks, x = rng.integers(len(codes), size=ROWS), measured(rng)
+    effect = rng.normal(size=len(codes))[picks]
+    option, y = ("--target", (effect + x / 5).round(3)) if seed % 3 else ("--label", np.where(effect > 0, "p", "q"))
+    coded, plain = renamed(codes, picks)
+    assert trained({"item": coded, "x": x, "y": y}, option, "y").hash == (
+        trained({"item": plain, "x": x, "y": y}, option, "y").hash
+    )
+    amounts = {"item": coded, "x": x, "y": (picks / 10 + x).round(3)}
+    of_groups = {"ozone": (1 + picks / 50).round(2), "x": x, "y": effect.round(3)}
+    for table in (amounts, of_groups):
+        assert "categorical" not in run("init", write("t.csv", table), "--target", "y").stdout
+
+
+def decimal_labels(rng, _seed):
+    numbers = np.sort(rng.choice(np.arange(1000, 9999), rng.integers(2, 12), replace=False))
+    codes = [f"{number / 10:.{rng.integers(1, 3)}f}" for number in numbers]
+    picks, x = rng.integers(len(codes), size=ROWS), measured(rng)
+    coded, plain = renamed(codes, picks)
+    model = trained({"x": x, "y": coded}, "--label", "y")
+    assert model.hash == trained({"x": x, "y": plain}, "--label", "y").hash and model.schema["classes"] == codes
+    assert "use target" in refusal({"x": x, "y": measured(rng)}, "--label", "y")
+
+
+def padded_codes(rng, seed):
+    """Codes that are the same number."""
+    major = rng.integers(1, 500)
+    codes = [f"{major}.{minor}" for minor in (1, 10, 2, 3)[: rng.integers(3, 5)]]
+    picks = rng.integers(len(codes), size=ROWS)
+    table = {"version": renamed(codes, picks)[0], "y": (picks + measured(rng)).round(3)}
+    words = ("--label", "version") if seed % 2 else ("--target", "y")
+    assert f"'{major}.10' with different counts of zeros" in refusal(table, *words)
+    run("init", "t.csv", *words, *UNCHECKED)
+
+
+def blank_answers(rng, seed):
+    x = measured(rng)
+    is_blank = x < np.quantile(x, rng.uniform(0.12, 0.9))
+    picks = rng.integers(1, 4, ROWS)
+    option, answers, blank = (
+        ("--label", np.array(["", "crack", "dent", "rust"])[picks], ""),
+        ("--target", rng.uniform(10, 90, ROWS).round(1), ""),
+        ("--label", picks, ""),
+        ("--target", rng.uniform(10, 90, ROWS).round(1), "-"),
+        ("--label", picks, "N/A"),
+    )[seed % 5]
+    table = {"x": x, "y": np.where(is_blank, blank, answers.astype(str))}
+    said = refusal(table, option, "y")
+    assert f"{is_blank.sum()} " in said, said
+    skipping = trained(table, option, "y", *remedies(said)[-1])
+    bins = ("--set", "data.columns.binned=x")  # init would count the skipped rows
+    assert skipping.hash == trained(without_rows(table, is_blank), option, "y", *bins).hash
+
+    few = {"x": x, "y": np.where(np.arange(ROWS) % 20, answers.astype(str), "")}
+    unanswered = {"x": x, "y": np.where(is_blank, "", (picks % 2).astype(str))}
+    for ordinary in (few, unanswered):
+        assert "rows without a label or target" in run("init", write("t.csv", ordinary), option, "y").stderr
+
+
+def sentinel_answers(rng, seed):
+    sentinel = (999, -999, 9999, 999.9, 32767)[seed % 5]
+    x, is_marked = measured(rng), rng.random(ROWS) < rng.uniform(0.02, 0.3)
+    answers = np.sign(sentinel) * rng.uniform(10, 90, ROWS).round(1)
+    table = {"x": x, "y": np.where(is_marked, sentinel, answers)}
+    as_real, as_missing = remedies(refusal(table, "--target", "y"))
+    assert "skipped" not in trained(table, "--target", "y", *as_real).log
+    skipping = trained(table, "--target", "y", *as_missing)
+    assert skipping.hash == trained(without_rows(table, is_marked), "--target", "y").hash
+
+
+def units(rng, seed):
+    """Other units are refused, whereas any part of the data in the unit of training is not."""
+    values, factors = (
+        (rng.uniform(20_000, 200_000, ROWS).round(), (1e-3, 0.1, 1e3)),
+        (rng.integers(0, 101, ROWS), (0.01, 1 / 60, 100)),
+        ((1000 * rng.lognormal(size=ROWS)).round(2), (1e-3, 0.01)),
+        ((500 * measured(rng)).round(), (1e-3, 0.01, 1e3)),
+        (np.where(rng.random(ROWS) < 0.6, 0, rng.integers(100, 5000, ROWS)), (1e-3,)),
+        (-rng.uniform(200, 900, ROWS).round(), (1e-3, 0.1, 10)),
+    )[seed % 6]
+    table = {"size": values, "x": measured(rng), "y": measured(rng)}
+    model = trained(table, "--target", "y")
+    for factor in factors:
+        write("new.csv", table | {"size": values * factor})
+        said = run("predict", model.dir, "new.csv", code=2).stderr
+        assert "'size'" in said and "data.check_values=false" in said, said
+    order = np.argsort(np.abs(values))
+    for rows in (order[:12], order[: ROWS // 4], order[-12:], rng.choice(ROWS, 12)):
+        assert len(model.predict(write("new.csv", {name: column[rows] for name, column in table.items()}))) == len(rows)
+
+
+def passes_for_utf8(data):
+    return "\ufffd" not in data.decode(errors="replace")
+
+
+def words_in(encoding, rng):
+    """Two words of that encoding, of which only the first is also valid UTF-8."""
+    first, last = (0x400, 0x460) if encoding == "cp1251" else (0x4E00, 0x9FA5)
+    length = 2 if encoding == "cp1251" else 1
+    found = {}
+    while len(found) < 2:
+        word = "".join(map(chr, rng.integers(first, last, length)))
+        if b"?" not in (data := word.encode(encoding, "replace")):
+            found[passes_for_utf8(data)] = word
+    return found[True], found[False]
+
+
+def encodings(rng, seed):
+    encoding = ("gbk", "big5", "cp1251", "gb18030", "euc-kr")[seed % 5]
+    named = ("--set", f"data.csv.encoding={encoding}")
+    doubtful, clear = words_in(encoding, rng)
+    x, picks = measured(rng), rng.integers(2, size=ROWS)
+
+    def text(words, rows=ROWS):
+        return "kind,x,y\n" + "".join(
+            f"{words[picks[row]]},{x[row]},{picks[row] + x[row]:.3f}\n" for row in range(rows)
+        )
+
+    put("t.csv", text([doubtful, clear]).encode(encoding))
+    run("init", "t.csv", "--target", "y", *named)
+    model = Run("--set", "train.epochs=1")
+    for words in ([doubtful, doubtful], [clear, clear], [doubtful, clear]):
+        expected = model.predict(put("new.csv", text(words, 8)), "--set", "data.csv.encoding=UTF-8")
+        for saved_in, options in ((encoding, named), (encoding, ()), ("utf-8", ())):
+            assert model.predict(put("new.csv", text(words, 8).encode(saved_in)), *options) == expected, saved_in
+    if encoding != "cp1251":
+        put("t.csv", text([doubtful, "other"]).encode(encoding))
+        assert "valid both in UTF-8 and" in run("init", "t.csv", "--target", "y", *named, code=2).stderr
+
+
+def earlier_weights(rng, _seed):
+    """Weights without preprocessing read their table as they did, although a new run refuses that table."""
+    codes = [maker * 10**10 + item for maker in (400, 700) for item in range(5)]
+    picks = rng.integers(len(codes), size=ROWS)
+    table = {
+        "item": renamed(codes, picks)[0],
+        "y": np.where(picks % 2, rng.uniform(1, 2, ROWS).round(2).astype(str), ""),
+    }
+    numeric = ("--set", "data.columns.categorical=[]")
+    model = trained(table, "--target", "y", *numeric, *UNCHECKED)
+    checked = ("--set", "data.csv.check=true")
+    run("train", "run.json", "--standalone", 0, *checked, code=2)
+    bare = run("eval", write_tensors("bare.safetensors", model.tensors), "run.json", "--json", *checked).stdout
+    assert json.loads(bare)["test_loss"] == model.evaluate()["test_loss"]
+
+
+def for_seeds(case, count):
+    def each():
+        for seed in range(count):
+            try:
+                case(np.random.default_rng(seed), seed)
+            except AssertionError as error:
+                raise AssertionError(f"seed {seed}: {error}") from error
+
+    return in_new_directory(each)
+
+
+if __name__ == "__main__":
+    SEEDS = int(sys.argv.pop(1))
+    CASES = (
+        long_codes,
+        unordered_codes,
+        decimal_labels,
+        padded_codes,
+        blank_answers,
+        sentinel_answers,
+        units,
+        encodings,
+        earlier_weights,
+    )
+    main({case.__name__: for_seeds(case, SEEDS) for case in CASES})
