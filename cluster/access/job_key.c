@@ -158,6 +158,14 @@ bool job_key_of_run(struct job_key *key, uint64_t number, bool is_federated, cha
     return job_key_derive(key, purpose, why, cap);
 }
 
+bool job_key_of_owner(struct job_key *key, char *why, size_t cap)
+{
+    if (key->source != JOB_KEY_UNDECIDED)
+        return true;
+    key->is_lasting = true;
+    return job_key_derive(key, "owner", why, cap);
+}
+
 /* The mpirun of Open MPI 4 draws it for each job, and that of Open MPI 5 does so only on Omni-Path.
  * Without mpirun, MPI_Init makes it from the job's number. */
 static const char *mpi_secret(void)
@@ -174,7 +182,7 @@ bool job_key_of_ranks(struct job_key *key, uint32_t port, char *why, size_t cap)
 
     if (key->source != JOB_KEY_UNDECIDED)
         return true;
-    key->is_of_ranks = true;
+    key->is_of_ranks = key->is_lasting = true;
     text_format(purpose, sizeof purpose, "launched %" PRIu32, port);
     if (!drawn)
         return job_key_derive(key, purpose, why, cap);

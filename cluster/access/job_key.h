@@ -34,18 +34,22 @@ struct job_key {
     uint8_t bytes[RDT_KEY_BYTES];
     const char *path; /* of JOB_KEY_FILE; borrowed from the caller or the environment */
     bool is_of_ranks; /* derived by job_key_of_ranks */
+    bool is_lasting;  /* derived, and the same for later jobs, so it must never be printed */
 };
 
 /* Takes the first that the user has given: `path` (may be NULL), `is_plain`, JOB_KEY_FILE_VARIABLE,
  * JOB_KEY_PLAIN_VARIABLE.  Otherwise the key is undecided.  A key file may hold a ticket. */
 bool job_key_choose(struct job_key *key, const char *path, bool is_plain, char *why, size_t cap);
 
-/* The next four leave a key that is decided as it is. */
+/* The next five leave a key that is decided as it is. */
 bool job_key_draw(struct job_key *key, char *why, size_t cap);
 bool job_key_derive(struct job_key *key, const char *purpose, char *why, size_t cap);
 
 /* For a run that is started by hand, and whose key may be printed.  No two runs have one number. */
 bool job_key_of_run(struct job_key *key, uint64_t number, bool is_federated, char *why, size_t cap);
+
+/* For the user's own nodes while they know of no run, and for a run that can have no ticket. */
+bool job_key_of_owner(struct job_key *key, char *why, size_t cap);
 
 /* For ranks that meet at this port, or with 0 for those of a collective group.  Under Open MPI 4,
  * the job's own secret takes the place of the user's, so the ranks need no shared home directory.

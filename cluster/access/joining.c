@@ -89,8 +89,7 @@ static bool read_addresses(struct joining *joining, struct worker_config *config
     joining->key_finder = &own_jobs;
     if (ticket_file_folder(folder) && ticket_file_find(&ticket, folder, first))
         take_key(joining, &ticket, JOB_KEY_DERIVED);
-    /* No job has this key.  It serves until one starts at that address. */
-    return job_key_derive(key, "waiting", why, cap);
+    return job_key_of_owner(key, why, cap);
 }
 
 bool joining_read(struct joining *joining, struct worker_config *config, char *why, size_t cap)

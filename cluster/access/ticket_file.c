@@ -8,6 +8,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/utsname.h>
@@ -48,6 +49,25 @@ bool ticket_file_open(struct ticket_file *file, const char *word, uint16_t port,
     text_format(why, cap, "%s: %s", file->path, strerror(errno));
     ticket_file_close(file);
     return false;
+}
+
+bool ticket_file_can_be_stored(void)
+{
+    char path[PATH_MAX];
+
+    if (!ticket_file_folder(path))
+        return false;
+    mkdir(path, S_IRWXU);
+    text_append(path, sizeof path, "probeXXXXXX");
+    const int fd = mkostemp(path, O_CLOEXEC);
+
+    if (fd < 0)
+        return false;
+    const bool is_written = write(fd, "\n", 1) == 1;
+    const bool is_closed = close(fd) == 0; /* NFS reports a full disk only here */
+
+    unlink(path);
+    return is_written && is_closed;
 }
 
 void ticket_file_close(struct ticket_file *file)

@@ -23,6 +23,9 @@ struct ticket_file {
 bool ticket_file_open(struct ticket_file *file, const char *word, uint16_t port, char *why,
                       size_t cap);
 
+/* Whether such a file can be written now.  A home directory may be full or read-only. */
+bool ticket_file_can_be_stored(void);
+
 /* Removes the file, if there is one. */
 void ticket_file_close(struct ticket_file *file);
 

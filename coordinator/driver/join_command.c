@@ -92,15 +92,16 @@ static void say_where_ticket_is(struct progress *progress, const struct ticket_f
     progress_event(progress, "ticket", line);
 }
 
-static void warn_of_missing_file(struct progress *progress, const char *failure)
+static void warn_of_missing_file(struct progress *progress, const char *failure, bool has_ticket)
 {
+    const char *result = has_ticket ? "even your own nodes need the ticket"
+                                    : "only nodes with this home directory can join";
     char line[COMMAND_MAX];
 
     text_format(line, sizeof line,
-                "warning: the ticket cannot be stored in %s; the address alone admits none of your "
-                "nodes, so set XDG_STATE_HOME for all of them, or use --token-file",
-                failure);
-    progress_say(progress, line);
+                "warning: a ticket cannot be stored in %s; %s, unless you use --token-file",
+                failure, result);
+    progress_event(progress, "ticket", line);
 }
 
 void join_command_print(struct progress *progress, const struct remote_config *config,
@@ -121,8 +122,7 @@ void join_command_print(struct progress *progress, const struct remote_config *c
         addresses.list[1] = addresses.list[0];
     ticket_encode(config->key.bytes, addresses.list, addresses.count + is_offline, word);
     ticket_file_open(file, word, local->port, failure, sizeof failure);
-    /* The key of a launcher's ranks also opens their later jobs, so it is never handed out. */
-    const bool has_ticket = !config->key.is_of_ranks;
+    const bool has_ticket = !config->key.is_lasting;
 
     /* The program that reads JSON may pass its notes on to any log. */
     if (has_ticket && !progress->json && stream_is_private(STDERR_FILENO)) {
@@ -132,7 +132,7 @@ void join_command_print(struct progress *progress, const struct remote_config *c
         if (has_ticket && file->stream)
             say_where_ticket_is(progress, file);
     }
-    if (has_ticket && !file->stream)
-        warn_of_missing_file(progress, failure);
+    if (!config->key.is_of_ranks && !file->stream)
+        warn_of_missing_file(progress, failure, has_ticket);
     rdt_wipe(word, sizeof word);
 }

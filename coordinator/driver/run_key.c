@@ -105,7 +105,7 @@ static bool take_own_key(struct remote_config *config, const char *stored, char 
                     stored + PATH_AT);
         return job_key_choose(&config->key, path, false, why, cap);
     }
-    config->key.source = JOB_KEY_UNDECIDED;
+    config->key = (struct job_key){.source = JOB_KEY_UNDECIDED};
     return job_key_of_run(&config->key, config->key_number, config->dataset != NULL, why, cap);
 }
 
@@ -117,12 +117,12 @@ int run_key_settle(struct remote_config *config, struct run_key_directory dir,
 
     if (!config->is_by_hand || config->has_plain_option)
         return 0;
-    if (read_record(dir.fd, RUNDIR_KEY_NAME, stored))
-        config->key_number = number_in(stored);
-    else if (config->key.source == JOB_KEY_PLAIN) /* the variable never removes a run's key */
+    const bool has_record = read_record(dir.fd, RUNDIR_KEY_NAME, stored);
+
+    /* Neither GRADWIRE_PLAIN nor a full home directory removes a run's key. */
+    if (!has_record && (config->key.source == JOB_KEY_PLAIN || config->key.is_lasting))
         return 0;
-    else
-        config->key_number = choose_number(config, dir.path);
+    config->key_number = has_record ? number_in(stored) : choose_number(config, dir.path);
     const bool is_read = is_chosen || take_own_key(config, stored, why, cap);
 
     describe(config, line);

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/launch/remote.h>
 
+#include <cluster/access/private_stream.h>
+#include <cluster/access/ticket_file.h>
 #include <cluster/runtime/host.h>
 #include <cluster/runtime/impair.h>
 #include <cluster/util/text.h>
@@ -14,6 +16,7 @@
 #include <sys/random.h>
 #include <sys/resource.h>
 #include <sys/utsname.h>
+#include <unistd.h>
 
 static const char default_listen[] = "[::]:7171";
 static const char any_port[] = "[::]:0"; /* for --hosts, so that several jobs can run at once */
@@ -51,6 +54,11 @@ static bool decide_key(struct job_key *key, const struct args *args, uint64_t ru
         return job_key_draw(key, why, cap);
     if (args->ranks_port != 0)
         return job_key_of_ranks(key, args->ranks_port, why, cap);
+    const bool can_print_ticket = !args->json && stream_is_private(STDERR_FILENO);
+
+    /* Otherwise no node at all could learn the key. */
+    if (key->source == JOB_KEY_UNDECIDED && !can_print_ticket && !ticket_file_can_be_stored())
+        return job_key_of_owner(key, why, cap);
     return job_key_of_run(key, run_id, false, why, cap);
 }
 

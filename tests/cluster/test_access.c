@@ -129,7 +129,7 @@ START_TEST(joining__an_address_finds_a_running_jobs_key_but_not_a_killed_ones)
     ck_assert_mem_eq(joining.key.bytes, counting, sizeof counting);
     ck_assert(rdt_addr_is_loopback(&joining.bind));
 
-    ck_assert(job_key_derive(&usual, "waiting", why, sizeof why));
+    ck_assert(job_key_of_owner(&usual, why, sizeof why));
     struct joining elsewhere = {.coordinator = "192.0.2.1:7"};
 
     ck_assert(joining_read(&elsewhere, &config, why, sizeof why));

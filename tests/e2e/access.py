@@ -264,6 +264,19 @@ def own_nodes():
             finish(run)
 
 
+def nowhere_for_a_ticket():
+    """A run that can neither print nor store a ticket still admits its owner's nodes."""
+    os.umask(0o022)
+    with Place(64, 1) as place:
+        (place.path / "state/gradwire").mkdir(parents=True)
+        (place.path / "state/gradwire/tickets").touch()
+        run, port = listen(place, "a", 1)
+        wait_for(run, "only nodes with this home directory can join")
+        expect_refusal(place.start(*as_user(place, "other"), NODE, "--join", f"127.0.0.1:{port}"), "different keys")
+        finish(place.node(port))
+        check("gw1" not in finish(run)[1], "the log has a ticket")
+
+
 def federated():
     """A site's ticket opens only its run, and does so again after a restart."""
     with Place(64, 1) as place:
@@ -370,5 +383,6 @@ def unusable_secret():
 
 if __name__ == "__main__":
     cases = (invited_and_uninvited, readable_log, standalone, resume, one_run_each, restart_keeps_ticket, own_nodes)
-    cases += (unfinished_product, federated, launcher, variables, unwritable_home, unusable_secret)
+    cases += (unfinished_product, nowhere_for_a_ticket, federated, launcher, variables)
+    cases += (unwritable_home, unusable_secret)
     main({case.__name__: case for case in cases})
