@@ -250,9 +250,12 @@ int table_converter_parse(struct nn_converted *out, char *answer)
         is_complete = take_line(out, strsep(&answer, "\n"));
     if (out->problem[0])
         return NN_EFORMAT;
-    return is_complete ? NN_OK
-                       : fail(out, NN_EIO, "the Python process for this file ended early",
-                              "; if it printed no error, it may have run out of memory");
+    if (is_complete)
+        return NN_OK;
+    if (out->advice && out->advice[0])
+        return fail(out, NN_EFORMAT, "is damaged, or ", out->advice);
+    return fail(out, NN_EIO, "the Python process for this file ended early",
+                "; if it printed no error, it may have run out of memory");
 }
 
 void table_converter_release(void)

@@ -13,11 +13,11 @@
 
 #include <nn/data.h>
 
-/* Runs gradwire._records within this process.  `words` are its verb and options, and end with NULL.
- * It writes its lines to `answer`, as a string of less than `cap` bytes. */
+/* Runs gradwire._records for a process that is itself Python.  `words` are its verb and options,
+ * and end with NULL.  It writes its lines to `answer`, as a string of less than `cap` bytes. */
 typedef void table_converter_fn(char *const *words, char *answer, size_t cap);
 
-/* This thread then calls that function instead of starting the child.  NULL undoes it. */
+/* This thread then calls that function to start the child.  NULL undoes it. */
 void table_converter_use(table_converter_fn *function);
 
 /* For nn_source.convert. */

@@ -88,6 +88,11 @@ def resident_bytes(root: Path = Path("/")) -> int:
     return _numbers(root / "proc/self/status")["VmRSS"]
 
 
+def data_bytes() -> int:
+    """Returns what counts against `ulimit -d`."""
+    return _numbers(Path("/proc/self/status"))["VmData"]
+
+
 def peak_resident_bytes() -> int:
     """Only sandboxes that lack VmHWM use getrusage, whose peak includes the program that started this one."""
     return _numbers(Path("/proc/self/status")).get("VmHWM") or 1024 * resource.getrusage(resource.RUSAGE_SELF).ru_maxrss

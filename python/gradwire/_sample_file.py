@@ -1,17 +1,23 @@
 # SPDX-License-Identifier: MIT
 """Loads a file or folder of samples in this process. python/native/sample_file.h describes the C functions."""
 
+import contextlib
 import ctypes
 import functools
-import io
 import itertools
 import os
+import subprocess
+import sys
+import threading
 from ctypes import CFUNCTYPE, POINTER, byref, c_bool, c_char, c_char_p, c_size_t, c_void_p
 from typing import Any
 
 from ._coordinator import FilePath
+from ._coordinator_process import start_child
 from ._native import library
+from ._owned import owned_options
 from ._paths import absolute
+from ._waiting import SLICE_S
 
 _Convert = CFUNCTYPE(None, POINTER(c_char_p), c_void_p, c_size_t)
 _OnBadImage = CFUNCTYPE(None, c_char_p, c_void_p)
@@ -37,16 +43,26 @@ def _api() -> ctypes.CDLL:
     return api
 
 
-def _convert(words: Any, answer: int, cap: int) -> None:
-    """Converts a workbook, Parquet or Arrow file. No exception can pass through C."""
-    lines = io.BytesIO()
-    try:
-        from ._records._verbs import run
+def _run_child(words: list[str], is_abandoned: threading.Event) -> bytes:
+    """The libraries of these formats can crash or take all memory, so they must not run in the caller's process."""
+    files = [int(word.partition("=")[2]) for word in words if word.startswith(("--input=", "--output="))]
+    command = [sys.executable, "-P", "-m", "gradwire._records", *words]
+    with start_child(command, stdout=subprocess.PIPE, start_new_session=True, **owned_options(files)) as child:
+        while not is_abandoned.is_set():
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                return child.communicate(timeout=SLICE_S)[0]
+        child.kill()
+    return b""
 
-        run([os.fsdecode(word) for word in itertools.takewhile(lambda word: word is not None, words)], lines)
-        text = lines.getvalue()
-    except BaseException as error:  # A panic of calamine is no Exception.
-        text = f"error cannot be read: {error!r:.200}".encode()
+
+def _convert(is_abandoned: threading.Event, words: Any, answer: int, cap: int) -> None:
+    """Converts a workbook, Parquet or Arrow file. No exception can pass through C."""
+    try:
+        text = _run_child(
+            list(map(os.fsdecode, itertools.takewhile(lambda word: word is not None, words))), is_abandoned
+        )
+    except Exception as error:
+        text = f"error cannot start Python: {error!s:.200}".encode()
     text = text[: cap - 1] + b"\0"
     ctypes.memmove(answer, text, len(text))
 
@@ -57,7 +73,8 @@ class SampleFile:
         warnings: list[bytes] = []
         on_bad_image = _OnBadImage(lambda problem, _: warnings.append(b"warning: %s\n" % problem))
         self._api, self._warnings = _api(), warnings
-        self._file = _File(name, _Convert(_convert), on_bad_image, check_values)
+        self._is_abandoned = threading.Event()
+        self._file = _File(name, _Convert(functools.partial(_convert, self._is_abandoned)), on_bad_image, check_values)
 
     @property
     def bad_images(self) -> bytes:
@@ -71,6 +88,7 @@ class SampleFile:
     def abandon(self) -> None:
         """Makes an `open` in a different thread fail at its next file."""
         self._file.is_abandoned = True
+        self._is_abandoned.set()
 
     def close(self) -> None:
         self._api.gradwire_compute_file_close(self._file)

@@ -264,7 +264,8 @@ def damaged_workbooks():
     rows = [HEADER, *ROWS]
     for old, new, message in (
             ("</sheetData>", "", "corrupt workbook"), ("<v>0</v>", "<v>9999</v>", "shared string"),
-            ("</sheetData>", '<row r="1048576"><c r="XFD1048576"><v>1</v></c></row></sheetData>', "stray cells")):
+            ("</sheetData>", '<row r="1048576"><c r="A1048576"><v>1</v></c><c><v>1</v></c></row></sheetData>',
+             "stray cells")):
         refused(table(workbook(rows, edit=lambda text, old=old, new=new: text.replace(old, new))), message)
     refused(table(workbook(rows)[:-30]), "damaged workbook")
     content = bytearray(workbook(rows))

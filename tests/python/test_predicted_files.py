@@ -49,13 +49,14 @@ class PredictedFilesTest(unittest.TestCase):
         command = [program("coordinator"), "predict", self.dir / run, path, "-o", self.dir / "scores.npy"]
         subprocess.run(command, capture_output=True, check=True)
         with (
-            mock.patch.object(subprocess, "Popen", side_effect=AssertionError),
+            mock.patch.object(subprocess, "Popen", wraps=subprocess.Popen) as start,
             mock.patch.object(gc, "disable", side_effect=AssertionError),  # It would affect the caller's threads.
             mock.patch.dict(os.environ, GRADWIRE_RECORDS_PYTHON="/missing"),
         ):
             np.testing.assert_array_equal(model.predict_proba(path), np.load(self.dir / "scores.npy")[:, 1:])
+        self.assertEqual(start.call_count, path.suffix in (".xlsx", ".parquet", ".feather"))
 
-    def test_tables_and_arrays_start_no_process(self):
+    def test_only_formats_whose_libraries_can_crash_start_a_process(self):
         writers = {
             "x.csv": lambda path: TABLE.to_csv(path, index=False, sep=";", decimal=",", encoding="utf-16"),
             "x.csv.gz": lambda path: path.write_bytes(gzip.compress(TABLE.to_csv(index=False).encode())),

@@ -23,10 +23,10 @@ child refuses values that are not finite, because only it knows their lines.
 
 The verbs for training only change a table's format, so that libnn still decides its header, types and missing values.
 They read the file from stdin, and write to the descriptor of --output. Both are anonymous memory files.
-`Model.predict` runs them within its own process, and gives the descriptor of --input instead of stdin.
+`Model.predict` starts the child itself, and gives the descriptor of --input instead of stdin.
 
     sheet OPTION...              Writes one sheet of a workbook as CSV. It also sends `place ROW COLUMN` for the first
-                                 cell, and `advice TEXT` for later errors.
+                                 cell, and `advice TEXT` for later errors. Its first advice is for its own crash.
     parquet, arrow               Writes the file of a data frame, whose numbers stay in binary.
     predictions FORMAT           Converts the CSV of `predict` to Parquet or Feather. Without input, checks the library.
 

@@ -2,8 +2,9 @@
 """Finds the table among the cells of a sheet. Its titles, header and totals are left to the reader of CSV."""
 
 import bisect
+import functools
 import itertools
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from .._terminal import counted
@@ -11,10 +12,14 @@ from ..errors import InputError
 
 Cell = str | int | float | None  # "" is empty, and None is an error such as #DIV/0!
 Rows = dict[int, list[Cell]]  # those with a cell, by their ascending index in the sheet
+Columns = Sequence[
+    int
+]  # the index in the sheet of each cell of a row; they may skip all but one of a run of empty ones
 Say = Callable[[str, str], None]  # takes "note" or "warning", and a text
 
 _FAR_ROWS = 1000  # A cell so far below the others is stray, even if gaps are samples.
 _SPARSE_AREA, _SPARSE_ONE_IN = 1 << 22, 256  # A larger table must have a value in one of so many cells.
+_BASIC_AREA_MAX = 10**8  # Up to this size, the layout `basic` accepts a sparse table too.
 _LETTERS = 26
 
 
@@ -39,6 +44,10 @@ def column_name(index: int) -> str:
     return (column_name(rest - 1) if rest else "") + chr(ord("A") + letter)
 
 
+def column_index(name: str) -> int:
+    return functools.reduce(lambda number, letter: number * _LETTERS + ord(letter) - ord("A") + 1, name, 0) - 1
+
+
 def _filled(cells: list[Cell] | tuple[Cell, ...]) -> int:
     return len(cells) - cells.count("")
 
@@ -53,9 +62,18 @@ def _cut(rows: Rows, first: int, end: int) -> Rows:
     return {index: cells for index, row in rows.items() if _filled(cells := row[first:end])}
 
 
-def whole_sheet(rows: Rows, left: int) -> Table:
+def _as_table(rows: Rows, columns: Columns) -> Table:
+    """Adds the empty columns that the rows skip."""
+    span = range(columns[0], columns[-1] + 1)
+    if len(span) > len(columns):
+        by_column = ((index, dict(zip(columns, row, strict=True))) for index, row in rows.items())
+        rows = {index: [cells.get(column, "") for column in span] for index, cells in by_column}
+    return Table(rows, columns[0])
+
+
+def whole_sheet(rows: Rows, columns: Columns) -> Table:
     used = [column for column, count in enumerate(_column_counts(rows)) if count]
-    return Table(_cut(rows, used[0], used[-1] + 1), left + used[0])
+    return _as_table(_cut(rows, used[0], used[-1] + 1), columns[used[0] : used[-1] + 1])
 
 
 def check_density(table: Table, layout: str, say: Say) -> None:
@@ -67,7 +85,7 @@ def check_density(table: Table, layout: str, say: Say) -> None:
         return
     reach = f"column {column_name(table.left + width - 1)} and row {end}"
     problem = f"has only {count} values, but reaches to {reach}; remove stray cells"
-    if layout != "basic":
+    if layout != "basic" or area > _BASIC_AREA_MAX:
         raise InputError(problem)
     say("warning", f"{problem}, or set data.csv.layout to detect")
 
@@ -124,21 +142,21 @@ def _summaries(rows: Rows, counts: list[int], first: int, end: int) -> Iterator[
             yield columns[0], columns[-1]
 
 
-def find_table(rows: Rows, left: int, keeps_gaps: bool, say: Say, *, has_options: bool) -> Table:
+def find_table(rows: Rows, columns: Columns, keeps_gaps: bool, say: Say, *, has_options: bool) -> Table:
     counts = _column_counts(rows)
     first, end = _find_columns(rows, counts)
     summary: tuple[int, ...] = ()
     for start, last in _summaries(rows, counts, first, end):
-        summary += tuple(range(left + start, left + last + 1))
-        block = f"the cells in {column_name(left + start)}:{column_name(left + last)}"
+        summary += tuple(columns[start : last + 1])
+        block = f"the cells in {column_name(columns[start])}:{column_name(columns[last])}"
         problem = f"{block} look like a summary beside the table, but are read as columns of it"
         say("warning", f"{problem}; move them to a different sheet")
     table = _without_footnotes(_cut(rows, first, end), keeps_gaps)
     if table is rows:
-        return Table(rows, left, summary)
+        return _as_table(rows, columns)._replace(summary=summary)
     if outside := sum(counts) - sum(map(_filled, table.values())):
         example = next(
-            f"{column_name(left + column)}{index + 1}"
+            f"{column_name(columns[column])}{index + 1}"
             for index, row in rows.items()
             if _filled(row) > _filled(table.get(index, []))
             for column, cell in enumerate(row)
@@ -146,4 +164,4 @@ def find_table(rows: Rows, left: int, keeps_gaps: bool, say: Say, *, has_options
         )
         problem = f"left out {counted(outside, 'cell')} outside the table, such as {example}"
         say("warning", f"{problem}; to read all, set data.csv.layout to exact" if has_options else problem)
-    return whole_sheet(table, left + first)._replace(summary=summary)
+    return whole_sheet(table, columns[first:end])._replace(summary=summary)

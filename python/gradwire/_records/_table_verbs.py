@@ -4,17 +4,24 @@
 import argparse
 import contextlib
 import csv
+import errno
 import io
+import os
 from collections.abc import Iterator
 from typing import BinaryIO
 
 from ..errors import InputError
 from . import _prediction_table
+from ._memory_limit import limit_memory
 from ._sheet_layout import Cell
 from ._stream import Stream
-from ._workbook import SheetRequest, read_sheet
+from ._workbook import TOO_SPARSE, SheetRequest, read_sheet
+from ._workbook_parts import unpacked_bytes
 
 _COLUMNS_LISTED_MAX = 1000  # The caller reads 16 KiB of lines.
+# A workbook may take this much memory, and so much more for each of its bytes. Its values need less than half of that.
+_WORKBOOK_BASE_BYTES, _WORKBOOK_BYTES_PER_BYTE = 256 << 20, 64
+_TOO_LARGE = "is damaged, or too large for the free memory"
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -32,12 +39,14 @@ def _files(args: argparse.Namespace) -> Iterator[tuple[BinaryIO, BinaryIO]]:
 
 
 @contextlib.contextmanager
-def _explaining(verb: str = "read") -> Iterator[None]:
+def _explaining(verb: str = "read", too_large: str = _TOO_LARGE) -> Iterator[None]:
     try:
         yield
     except InputError:
         raise
-    except Exception as error:  # The libraries raise almost any type for a damaged file.
+    except BaseException as error:  # The libraries raise almost any type for a damaged file, and calamine may panic.
+        if isinstance(error, MemoryError) or getattr(error, "errno", 0) == errno.EFBIG:
+            raise InputError(too_large) from None
         reason = " ".join(str(error).split()) or type(error).__name__
         raise InputError(f"cannot be {verb}: {reason:.200}") from error
 
@@ -57,7 +66,9 @@ def sheet(arguments: list[str], stream: Stream) -> None:
     request = SheetRequest(
         args.sheet, args.sheet_key, args.sheet_optional, args.layout, args.skip_lines, args.keep_gaps
     )
-    with _explaining(), _files(args) as (source, target):
+    stream.line(f"advice {TOO_SPARSE}")
+    with _explaining(too_large=TOO_SPARSE), _files(args) as (source, target):
+        limit_memory(_WORKBOOK_BASE_BYTES + _WORKBOOK_BYTES_PER_BYTE * unpacked_bytes(source))
         table, advice, uncalculated = read_sheet(source, request, lambda kind, text: stream.line(f"{kind} {text}"))
         rows = map(_with_decimal_commas, table.rows()) if args.decimal_comma else table.rows()
         with io.TextIOWrapper(target, "utf-8", newline="") as file:
@@ -70,9 +81,11 @@ def sheet(arguments: list[str], stream: Stream) -> None:
 
 
 def _convert_columns(format_name: str, arguments: list[str], stream: Stream) -> None:
+    os.environ["ARROW_DEFAULT_MEMORY_POOL"] = "system"  # The default one reserves a GiB, which counts as used.
     from . import _columnar  # It imports NumPy, which a workbook does not need.
 
     with _explaining(), _files(_parser().parse_args(arguments)) as (source, target):
+        limit_memory()
         _columnar.convert(format_name, source, target, stream)
 
 

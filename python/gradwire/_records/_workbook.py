@@ -8,15 +8,29 @@ import datetime
 import re
 import zipfile
 import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any, BinaryIO, NamedTuple
 
 from .._terminal import counted
 from ..errors import InputError
 from . import _libraries
-from ._sheet_layout import Cell, Rows, Say, Table, check_density, column_name, fill_merges, find_table, whole_sheet
+from ._number_formats import with_plain_numbers
+from ._sheet_layout import (
+    Cell,
+    Columns,
+    Rows,
+    Say,
+    Table,
+    check_density,
+    column_name,
+    fill_merges,
+    find_table,
+    whole_sheet,
+)
 from ._sheet_survey import SheetSurvey, survey_sheet
+from ._sparse_sheet import PackedSheet
 
+TOO_SPARSE = "has cells so far apart, or so many, that the sheet would not fit in memory; remove stray cells"
 _WHOLE_MAX = 1e16  # Python writes larger numbers with an exponent.
 _DAY_S = 86400
 _NAMES_SHOWN_LEN = 160
@@ -89,10 +103,18 @@ class _Values:
         return int(value) if kind is int else None
 
 
-def _rows(sheet: Any, skip_lines: int, convert: Callable[[Any], Cell]) -> Rows:
+def _cells(sheet: Any, packed: PackedSheet | None) -> tuple[Iterable[tuple[int, list[Any]]], Columns]:
     """The library's rows begin at the top of the sheet, but at its first column with a value."""
+    if not sheet.start:
+        return (), ()
+    if packed:
+        return packed.unpack(sheet)
+    return enumerate(sheet.iter_rows(preserve_errors=True)), range(sheet.start[1], sheet.end[1] + 1)
+
+
+def _rows(cells: Iterable[tuple[int, list[Any]]], skip_lines: int, convert: Callable[[Any], Cell]) -> Rows:
     rows: Rows = {}
-    for number, values in enumerate(sheet.iter_rows(preserve_errors=True) if sheet.start else ()):
+    for number, values in cells:
         if number < skip_lines or values.count("") == len(values):
             continue
         row = [
@@ -112,20 +134,21 @@ def _explain(error: Exception, calamine: Any) -> InputError:
     if isinstance(error, calamine.PasswordError):
         return InputError("is protected by a password; save it without one")
     if "Cell limit" in str(error):
-        return InputError("has cells so far apart that the sheet would not fit in memory; remove stray cells")
+        return InputError(TOO_SPARSE)
     if "detect file format" in str(error):  # For an open file, the library does not tell these causes apart.
         causes = "is protected by a password, a damaged workbook, or a different kind of Office document"
         return InputError(f"{causes}; save it as .xlsx without a password")
     return InputError(f"is a truncated or corrupt workbook: {error!s:.200}")
 
 
-def _merges(sheet: Any, calamine: Any) -> list[tuple[int, int, int]]:
+def _merges(sheet: Any, columns: Columns, calamine: Any) -> list[tuple[int, int, int]]:
     """Returns the first column of each range that has several rows, as `fill_merges` takes it."""
     try:
         ranges = sheet.merged_cell_ranges
     except (calamine.MergedCellsNotLoaded, calamine.MergedCellsNotSupported):  # The latter is for .ods.
         return []
-    return [(top, bottom, column - sheet.start[1]) for (top, column), (bottom, _) in ranges if bottom > top]
+    positions = {column: position for position, column in enumerate(columns)}
+    return [(top, bottom, positions.get(column, -1)) for (top, column), (bottom, _) in ranges if bottom > top]
 
 
 def _warn_of_formulas(survey: SheetSurvey, say: Say) -> None:
@@ -153,18 +176,19 @@ def _warn_of_early_dates(table: Table, say: Say) -> None:
             say("warning", f"{problem}, which were read as {_MIDNIGHT}; store such dates as text")
 
 
-def _table(sheet: Any, request: SheetRequest, calamine: Any, say: Say) -> Table | None:
+def _table(sheet: Any, packed: PackedSheet | None, request: SheetRequest, calamine: Any, say: Say) -> Table | None:
     values = _Values(request.layout)
-    rows = _rows(sheet, request.skip_lines, values.convert)
+    cells, columns = _cells(sheet, packed)
+    rows = _rows(cells, request.skip_lines, values.convert)
     if not rows:
         return None
     if request.layout == "detect":
-        fill_merges(rows, _merges(sheet, calamine))
-        table = find_table(rows, sheet.start[1], request.keeps_gaps, say, has_options=bool(request.sheet_key))
+        fill_merges(rows, _merges(sheet, columns, calamine))
+        table = find_table(rows, columns, request.keeps_gaps, say, has_options=bool(request.sheet_key))
     else:
-        table = whole_sheet(rows, sheet.start[1])
-        check_density(table, request.layout, say)
-    if request.layout == "basic" and _merges(sheet, calamine):
+        table = whole_sheet(rows, columns)
+    check_density(table, request.layout, say)
+    if request.layout == "basic" and _merges(sheet, columns, calamine):
         problem = "merged cells have their value only in the first row"
         say("warning", f"{problem}; to fill the others, set data.csv.layout to detect")
     if request.layout == "basic" and values.has_durations:
@@ -175,12 +199,21 @@ def _table(sheet: Any, request: SheetRequest, calamine: Any, say: Say) -> Table 
     return table
 
 
+def _open(file: BinaryIO, calamine: Any) -> Any:
+    file.seek(0)
+    return calamine.CalamineWorkbook.from_filelike(file)
+
+
 def read_sheet(file: BinaryIO, request: SheetRequest, say: Say) -> Sheet:
     calamine = _libraries.load("python_calamine", "a workbook")
     try:
-        book = calamine.CalamineWorkbook.from_filelike(file)
+        file = with_plain_numbers(file)
+        book = _open(file, calamine)
         name, names = _choose_sheet(book, request, calamine)
         survey = survey_sheet(file, name)
+        packed = PackedSheet(file, survey.sparse_part) if survey.sparse_part else None
+        if packed:
+            book = _open(packed.file, calamine)
         sheet = book.get_sheet_by_name(name, load_merged_cells=survey.may_have_merges)
     except (calamine.CalamineError, zipfile.BadZipFile, zlib.error) as error:
         raise _explain(error, calamine) from None
@@ -188,7 +221,7 @@ def read_sheet(file: BinaryIO, request: SheetRequest, say: Say) -> Sheet:
     is_guess = bool(names) and (not request.sheet or request.is_sheet_optional)
     if is_guess:
         say("note", f"read the sheet '{name:.60}'; {choice}")
-    table = _table(sheet, request, calamine, say)
+    table = _table(sheet, packed, request, calamine, say)
     if table is None:
         raise InputError(f"the sheet '{name:.60}' is empty" + (f"; {choice}" if names else ""))
     _warn_of_formulas(survey, say)
