@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* The entry points that take options, addresses or arguments from the caller. */
 #include "address.h"
+#include "interruptible.h"
 #include "stripes.h"
 
 #include <cluster/access/job_key.h>
@@ -246,9 +247,14 @@ int gradwire_flush(int64_t timeout_ms)
 {
     if (check_timeout(timeout_ms) < 0)
         return GRADWIRE_EINVAL;
-    if (!port_flush_all(timeout_ms))
+    if (port_flush_all(timeout_ms, GRADWIRE_FOREVER) != GRADWIRE_OK)
         return error_set(GRADWIRE_ETIMEOUT, "flush timed out before all ranks had their results");
     return 0;
+}
+
+int gradwire_await_flush(int64_t timeout_ms, int64_t wait_ms)
+{
+    return port_flush_all(timeout_ms, wait_ms);
 }
 
 static int start(struct gradwire_group *group, enum call_kind kind,

@@ -3,6 +3,7 @@
 #include "group.h"
 
 #include <cluster/runtime/shared_memory.h>
+#include <cluster/util/numbers.h>
 
 #include <errno.h>
 #include <signal.h>
@@ -11,7 +12,7 @@
 #include <sys/random.h>
 #include <unistd.h>
 
-enum { FAILED_FLUSH_MS = 1000 };
+enum { FAILED_FLUSH_MS = 1000, LINGER_MS = 500, HURRIED_LINGER_MS = 20 };
 
 void group_config_free_port(struct group_config *config)
 {
@@ -220,31 +221,37 @@ struct rank_address group_address_beside(struct gradwire_group *group, uint32_t 
     return address;
 }
 
-uint64_t group_leave(struct gradwire_group *group)
+void group_leave(struct gradwire_group *group)
 {
-    uint64_t until_ns;
+    const int64_t timeout_ms = group->config.timeout_ms;
 
     rdt_thread_lock(group->thread);
-    until_ns = port_after_ms(rdt_thread_now(group->thread), group->member.links.failure.code
-                                                                ? FAILED_FLUSH_MS
-                                                                : group->config.timeout_ms);
+    group->departure_ns =
+        port_after_ms(rdt_thread_now(group->thread),
+                      group->member.links.failure.code ? FAILED_FLUSH_MS : timeout_ms);
     member_leave(&group->member);
     rdt_thread_wake(group->thread);
     rdt_thread_unlock(group->thread);
-    return until_ns;
 }
 
-void group_await_departure(struct gradwire_group *group, uint64_t until_ns)
+int group_await_departure(struct gradwire_group *group, int64_t wait_ms)
 {
+    int status = GRADWIRE_OK;
+
     rdt_thread_lock(group->thread);
-    while (!member_has_left(&group->member) && rdt_thread_wait(group->thread, until_ns) == 0)
-        continue;
+    const uint64_t return_ns = port_after_ms(rdt_thread_now(group->thread), wait_ms);
+
+    while (status == GRADWIRE_OK && !member_has_left(&group->member))
+        status = port_wait(group->port, group->departure_ns, return_ns);
     rdt_thread_unlock(group->thread);
+    return status == GRADWIRE_PENDING ? status : GRADWIRE_OK;
 }
 
-void group_free(struct gradwire_group *group)
+void group_free(struct gradwire_group *group, bool is_hurried)
 {
-    port_leave(group->port, &group->member);
+    const uint64_t linger_ms = is_hurried ? HURRIED_LINGER_MS : LINGER_MS;
+
+    port_leave(group->port, &group->member, linger_ms * NS_PER_MS);
     member_close(&group->member);
     rdt_wipe(group->config.port.key, sizeof group->config.port.key);
     free(group);

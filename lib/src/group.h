@@ -34,6 +34,7 @@ struct gradwire_group {
     char all_addresses[ADDRESS_LIST_TEXT_MAX];
     int pid;
     bool is_connecting;
+    uint64_t departure_ns; /* until when it waits to have left; 0 before group_leave */
     struct member member;
     struct polling polling;
     struct stripes
@@ -63,9 +64,10 @@ int group_refuse_unconnected(enum call_kind kind);
 struct rank_address group_address_beside(struct gradwire_group *group, uint32_t rank, uint16_t port,
                                          uint64_t instance);
 
-/* The steps of closing.  The first returns until when the second should wait. */
-uint64_t group_leave(struct gradwire_group *group);
-void group_await_departure(struct gradwire_group *group, uint64_t until_ns);
-void group_free(struct gradwire_group *group);
+/* The steps of closing.  The second returns GRADWIRE_PENDING if `wait_ms` passes first.  A caller
+ * that gives up there is hurried. */
+void group_leave(struct gradwire_group *group);
+int group_await_departure(struct gradwire_group *group, int64_t wait_ms);
+void group_free(struct gradwire_group *group, bool is_hurried);
 
 #endif

@@ -11,8 +11,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-static const uint64_t linger_ns = 500000000;
-
 enum {
     SHARED_SIZE_MIN = 32, /* a shared endpoint has the buffers of a group this large */
     BATCH_BYTES =
@@ -33,7 +31,7 @@ static void forget_ports(void)
 /* A destructor runs after the program's atexit handlers, which may still make calls. */
 __attribute__((destructor)) static void flush_at_exit(void)
 {
-    port_flush_all(0);
+    port_flush_all(0, GRADWIRE_FOREVER);
 }
 
 static void watch_process(void)
@@ -232,37 +230,53 @@ uint64_t port_after_ms(uint64_t now_ns, int64_t ms)
     return ms < 0 || ms > INT64_MAX / NS_PER_MS ? UINT64_MAX : now_ns + (uint64_t)ms * NS_PER_MS;
 }
 
-bool port_flush(struct port *port, struct member *member, int64_t timeout_ms)
+int port_wait(struct port *port, uint64_t deadline_ns, uint64_t return_ns)
 {
-    bool is_flushed;
+    const bool returns_early = return_ns < deadline_ns;
+    const int err = rdt_thread_wait(port->thread, returns_early ? return_ns : deadline_ns);
+
+    if (err == 0)
+        return GRADWIRE_OK;
+    return returns_early && err == RDT_ETIMEDOUT ? GRADWIRE_PENDING : GRADWIRE_ETIMEOUT;
+}
+
+int port_flush(struct port *port, struct member *member, int64_t timeout_ms, int64_t wait_ms)
+{
+    int status = GRADWIRE_OK;
 
     rdt_thread_lock(port->thread);
     const uint64_t count = member->sequencer.completed;
+    const uint64_t return_ns = port_after_ms(rdt_thread_now(port->thread), wait_ms);
 
     member->flush_waiters++;
     rdt_thread_wake(port->thread); /* an idle member leaves receipts in shared memory */
-    while (!member_is_flushed(member, count)) {
+    while (status == GRADWIRE_OK && !member_is_flushed(member, count)) {
         const int64_t limit_ms = timeout_ms ? timeout_ms : *member->timeout_ms;
 
-        if (rdt_thread_wait(port->thread, port_after_ms(member->links.chunk_ns, limit_ms)) != 0)
-            break;
+        status = port_wait(port, port_after_ms(member->links.chunk_ns, limit_ms), return_ns);
     }
-    is_flushed = member_is_flushed(member, count);
+    if (member_is_flushed(member, count))
+        status = GRADWIRE_OK;
     member->flush_waiters--;
     rdt_thread_unlock(port->thread);
-    return is_flushed;
+    return status;
 }
 
-bool port_flush_all(int64_t timeout_ms)
+int port_flush_all(int64_t timeout_ms, int64_t wait_ms)
 {
-    bool are_flushed = true;
+    int status = GRADWIRE_OK;
 
     lock_ports();
-    for (struct port *port = open_ports; port; port = port->next)
-        for (struct member *member = port->mux.members; member; member = member->next)
-            are_flushed = port_flush(port, member, timeout_ms) && are_flushed;
+    for (struct port *port = open_ports; port; port = port->next) {
+        for (struct member *member = port->mux.members; member && status != GRADWIRE_PENDING;
+             member = member->next) {
+            const int own = port_flush(port, member, timeout_ms, wait_ms);
+
+            status = own == GRADWIRE_OK ? status : own;
+        }
+    }
     pthread_mutex_unlock(&ports_lock);
-    return are_flushed;
+    return status;
 }
 
 /* With the lock of the list. */
@@ -275,19 +289,19 @@ static void unlist_port(const struct port *port)
     *at = port->next;
 }
 
-static void close_port(struct port *port)
+static void close_port(struct port *port, uint64_t linger_ns)
 {
     rdt_thread_stop(port->thread, linger_ns);
     free_port(port);
 }
 
-void port_leave(struct port *port, struct member *member)
+void port_leave(struct port *port, struct member *member, uint64_t linger_ns)
 {
     if (!port->config.is_shared) {
         lock_ports();
         unlist_port(port);
         pthread_mutex_unlock(&ports_lock);
-        close_port(port);
+        close_port(port, linger_ns);
         return;
     }
     struct rdt_endpoint *ep = rdt_thread_lock(port->thread);
@@ -305,7 +319,7 @@ void port_leave(struct port *port, struct member *member)
     port->reserved_count -= connections_of(member);
     if (port->reserved_count == 0) {
         unlist_port(port);
-        close_port(port); /* with the lock, so that the next group finds the port free */
+        close_port(port, linger_ns); /* with the lock, so that the next group finds the port free */
     }
     pthread_mutex_unlock(&ports_lock);
 }

@@ -48,15 +48,20 @@ size_t port_caller_stack_len(void);
 /* A deadline for rdt_thread_wait.  A negative `ms` has no limit. */
 uint64_t port_after_ms(uint64_t now_ns, int64_t ms);
 
+/* With the lock.  Waits for a notification (0).  Otherwise it returns GRADWIRE_ETIMEOUT at the
+ * deadline, or GRADWIRE_PENDING at `return_ns`, whichever comes first. */
+int port_wait(struct port *port, uint64_t deadline_ns, uint64_t return_ns);
+
 /* Waits until the other ranks have the results of the collectives that have completed here, or the
- * group has failed.  false: there was no progress for `timeout_ms`, where 0 is the group's. */
-bool port_flush(struct port *port, struct member *member, int64_t timeout_ms);
+ * group has failed.  GRADWIRE_ETIMEOUT: there was no progress for `timeout_ms`, where 0 is the
+ * group's.  GRADWIRE_PENDING: `wait_ms` has passed first. */
+int port_flush(struct port *port, struct member *member, int64_t timeout_ms, int64_t wait_ms);
 
 /* The same for all members of this process.  It also runs when the process exits. */
-bool port_flush_all(int64_t timeout_ms);
+int port_flush_all(int64_t timeout_ms, int64_t wait_ms);
 
-/* Ends the member's remaining connections, and the port with its last member.  Afterwards the
- * member may be closed. */
-void port_leave(struct port *port, struct member *member);
+/* Ends the member's remaining connections, and the port with its last member.  Its connections then
+ * have `linger_ns` to close.  Afterwards the member may be closed. */
+void port_leave(struct port *port, struct member *member, uint64_t linger_ns);
 
 #endif

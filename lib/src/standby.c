@@ -218,18 +218,16 @@ bool standby_await_pauses(struct standby *standby, uint64_t *first_call)
 
 void standby_give_up(struct standby *standby)
 {
-    uint64_t until_ns = 0;
-
     rdt_thread_lock(standby->first->thread);
     report(standby, GROWTH_DECLINED);
     rdt_thread_unlock(standby->first->thread);
     for (uint32_t i = 0; i < standby->extras_count; i++) {
         standby->extras[i]->config.timeout_ms = DEPARTURE_MS;
-        until_ns = group_leave(standby->extras[i]);
+        group_leave(standby->extras[i]);
     }
     for (uint32_t i = 0; i < standby->extras_count; i++) {
-        group_await_departure(standby->extras[i], until_ns);
-        group_free(standby->extras[i]);
+        group_await_departure(standby->extras[i], GRADWIRE_FOREVER);
+        group_free(standby->extras[i], false);
     }
     standby->extras_count = 0;
 }

@@ -4,6 +4,7 @@
 
 #include "assembly.h"
 #include "balance.h"
+#include "interruptible.h"
 #include "standby.h"
 #include "stripe.h"
 
@@ -472,11 +473,11 @@ static int check_ports(const struct group_config *config)
     return 0;
 }
 
-static void free_stripes(struct stripes *stripes)
+static void free_stripes(struct stripes *stripes, bool is_hurried)
 {
     for (uint32_t i = 0; i < stripes->open_count; i++)
         if (stripes->groups[i])
-            group_free(stripes->groups[i]);
+            group_free(stripes->groups[i], is_hurried);
     end_joining(stripes);
     assembly_collect(&stripes->assembly);
     assert(!stripes->assembly.pending.head);
@@ -541,7 +542,7 @@ int stripes_open(struct gradwire_group **out, const struct group_config *config)
         for (uint32_t i = 0; i < stripes->open_count; i++)
             if (stripes->groups[i])
                 group_leave(stripes->groups[i]);
-        free_stripes(stripes);
+        free_stripes(stripes, false);
         return err;
     }
     stripes->groups[0]->stripes = stripes;
@@ -635,20 +636,29 @@ int stripes_call(struct gradwire_group *group, enum call_kind kind,
 /* ---------- ending ---------- */
 
 /* A failure of the group must not overtake the data of calls that have completed on this rank. */
-static void flush_before_ending(struct gradwire_group *group)
+int gradwire_await_delivery(struct gradwire_group *group, int64_t wait_ms)
 {
     const struct stripes *stripes = group->stripes;
+    int status = port_flush(group->port, &group->member, ENDING_FLUSH_MS, wait_ms);
 
-    port_flush(group->port, &group->member, ENDING_FLUSH_MS);
-    for (uint32_t i = 1; stripes && i < stripes->count; i++)
-        port_flush(stripes->groups[i]->port, &stripes->groups[i]->member, ENDING_FLUSH_MS);
+    for (uint32_t i = 1; stripes && i < stripes->count && status != GRADWIRE_PENDING; i++) {
+        struct gradwire_group *stripe = stripes->groups[i];
+
+        status = port_flush(stripe->port, &stripe->member, ENDING_FLUSH_MS, wait_ms);
+    }
+    return status == GRADWIRE_PENDING ? status : GRADWIRE_OK;
 }
 
 void gradwire_abort(struct gradwire_group *group)
 {
     if (!group || group->pid != getpid())
         return;
-    flush_before_ending(group);
+    gradwire_await_delivery(group, GRADWIRE_FOREVER);
+    gradwire_abort_now(group);
+}
+
+void gradwire_abort_now(struct gradwire_group *group)
+{
     rdt_thread_lock(group->thread);
     member_abort(&group->member, GRADWIRE_EABORTED, "aborted the group");
     if (group->stripes)
@@ -670,7 +680,7 @@ static void stop_growing(struct stripes *stripes)
 }
 
 /* All leave at once, because other ranks may need each of them as a relay. */
-static void close_stripes(struct stripes *stripes)
+static void leave_stripes(struct stripes *stripes)
 {
     pthread_mutex_lock(&stripes->submit_lock);
     pthread_mutex_lock(&stripes->lock);
@@ -683,25 +693,44 @@ static void close_stripes(struct stripes *stripes)
     spread_failure(stripes);
     if (stripes->standby.first)
         stop_growing(stripes);
-    const uint64_t until_ns = group_leave(stripes->groups[0]);
-
-    for (uint32_t i = 1; i < stripes->open_count; i++)
-        group_leave(stripes->groups[i]);
     for (uint32_t i = 0; i < stripes->open_count; i++)
-        group_await_departure(stripes->groups[i], until_ns);
-    stop_supervisor(stripes);
-    free_stripes(stripes);
+        group_leave(stripes->groups[i]);
+    for (uint32_t i = 1; i < stripes->open_count; i++)
+        stripes->groups[i]->departure_ns = stripes->groups[0]->departure_ns;
+}
+
+int gradwire_await_departure(struct gradwire_group *group, int64_t wait_ms)
+{
+    struct stripes *stripes = group->stripes;
+
+    if (group->departure_ns == 0 && stripes)
+        leave_stripes(stripes);
+    else if (group->departure_ns == 0)
+        group_leave(group);
+    int status = group_await_departure(group, wait_ms);
+
+    for (uint32_t i = 1; stripes && i < stripes->open_count && status == GRADWIRE_OK; i++)
+        status = group_await_departure(stripes->groups[i], wait_ms);
+    return status;
+}
+
+void gradwire_close_now(struct gradwire_group *group)
+{
+    const bool is_hurried = gradwire_await_departure(group, 0) == GRADWIRE_PENDING;
+
+    if (group->stripes) {
+        stop_supervisor(group->stripes);
+        free_stripes(group->stripes, is_hurried);
+    } else {
+        group_free(group, is_hurried);
+    }
 }
 
 void gradwire_close(struct gradwire_group *group)
 {
     if (!group || group->pid != getpid())
         return;
-    flush_before_ending(group);
-    if (group->stripes) {
-        close_stripes(group->stripes);
-        return;
-    }
-    group_await_departure(group, group_leave(group));
-    group_free(group);
+    gradwire_await_delivery(group, GRADWIRE_FOREVER);
+    gradwire_await_departure(group, GRADWIRE_FOREVER);
+    gradwire_close_now(group);
 }

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: MIT
-"""The declarations of gradwire/gradwire.h, for ctypes."""
+"""The declarations of gradwire/gradwire.h and lib/src/interruptible.h, for ctypes."""
 import ctypes
 import functools
-from ctypes import POINTER, c_char_p, c_int, c_int32, c_int64, c_size_t, c_void_p
+from ctypes import POINTER, c_bool, c_char_p, c_int, c_int32, c_int64, c_size_t, c_void_p
 from typing import Any
 
 from ._native import library
@@ -40,7 +40,8 @@ def api() -> ctypes.CDLL:
     signatures: dict[str, tuple[Any, ...]] = {
         "last_error": (c_char_p,),
         "wait": (c_int, c_void_p, c_int64),
-        "flush": (c_int, c_int64),
+        "await_flush": (c_int, c_int64, c_int64),
+        "set_interrupted": (None, c_bool),
         "set_timeout": (c_int, c_void_p, c_int64),
         "source": (c_int, c_void_p),
         "request_free": (None, c_void_p),
@@ -48,8 +49,10 @@ def api() -> ctypes.CDLL:
         "address": (c_char_p, c_void_p),
         "all_addresses": (c_char_p, c_void_p),
         "connect": (c_int, c_void_p, POINTER(c_char_p), result),
-        "abort": (None, c_void_p),
-        "close": (None, c_void_p),
+        "await_delivery": (c_int, c_void_p, c_int64),
+        "abort_now": (None, c_void_p),
+        "await_departure": (c_int, c_void_p, c_int64),
+        "close_now": (None, c_void_p),
         "encoded_len": (c_int, c_char_p, c_size_t, POINTER(c_size_t)),
         "encode": (c_int, c_char_p, c_void_p, c_size_t, c_void_p),
         "decode": (c_int, c_char_p, c_void_p, c_size_t, c_void_p, c_size_t),

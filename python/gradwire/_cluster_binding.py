@@ -84,6 +84,7 @@ def api() -> ctypes.CDLL:
         "cluster_open": (c_int, _RESULT, c_char_p),
         "cluster_open_fd": (c_int, _RESULT, c_int),
         "cluster_is_connected": (c_int, c_void_p),
+        "cluster_refuse_waits": (None, c_bool),
         "cluster_disconnect": (None, c_void_p),
         "cluster_alloc": (c_int, c_void_p, c_size_t, _RESULT),
         "cluster_alloc_private": (c_int, c_void_p, c_size_t, _RESULT),

@@ -2,6 +2,7 @@
 """A libgradwire group on raw memory. Owns the C handles, and keeps buffers alive while C uses them."""
 import atexit
 import collections
+import contextlib
 import ctypes
 import functools
 import math
@@ -15,7 +16,7 @@ from ._binding import (COMPRESS_TOTALS, DTYPES, FOREVER, IO_THREADS_MAX, PENDING
                        api, check)
 from ._impair import warn_of_fractions
 from ._keys import KeyFile, own_key_path
-from ._waiting import SLICE_S, slices
+from ._waiting import SLICE_S, slices, wait_in_cleanup
 from .errors import Error, InputError, Timeout
 
 _COMPLEX_PARTS = {"complex32": "float16", "complex64": "float32", "complex128": "float64"}
@@ -91,6 +92,11 @@ def _io_threads(given: int | None) -> int:
 def _function(name: str) -> Callable[..., int]:
     function: Callable[..., int] = getattr(api(), f"gradwire_{name}")
     return function
+
+
+def _await(event: str, argument: object) -> None:
+    wait = _function(f"await_{event}")
+    wait_in_cleanup(lambda wait_s: wait(argument, math.ceil(wait_s * 1000)) != PENDING)
 
 
 def _text(value: str | None) -> bytes | None:
@@ -284,24 +290,33 @@ class Communicator:
         self.check_process()
         with self._lock:
             if self._handle:
-                self._api.gradwire_abort(self._handle)
+                try:
+                    _await("delivery", self._handle)
+                finally:
+                    self._api.gradwire_abort_now(self._handle)
 
     def close(self) -> None:
         if self.forked:
             return
         with self._lock:
             handle, self._handle = self._handle, c_void_p()
-            if handle:
-                self._api.gradwire_close(handle)
-            _open.discard(self)
-            while self._abandoned:
-                self._api.gradwire_request_free(self._abandoned.popleft()[0])
+            if not handle:
+                return
+            try:
+                _await("delivery", handle)
+                _await("departure", handle)
+            finally:
+                self._api.gradwire_close_now(handle)
+                _open.discard(self)
+                while self._abandoned:
+                    self._api.gradwire_request_free(self._abandoned.popleft()[0])
 
 
 @atexit.register
 def _close_all() -> None:
-    for communicator in list(_open):
-        communicator.close()
+    with contextlib.ExitStack() as closings:  # Ctrl-C in one must not leave the others to the library's exit handler.
+        for communicator in list(_open):
+            closings.callback(communicator.close)
 
 
 @functools.cache
@@ -311,7 +326,7 @@ def _flush_before_exit() -> None:
 
     def flush_and_exit(status: int) -> NoReturn:
         try:
-            api().gradwire_flush(_FAILED_EXIT_MS if status else 0)
+            _await("flush", _FAILED_EXIT_MS if status else 0)
         finally:
             exit_now(status)
 

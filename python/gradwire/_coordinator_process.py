@@ -16,6 +16,7 @@ from ._coordinator import FilePath, Json, failure, parse_event
 from ._native import program
 from ._owned import owned_options
 from ._terminal import log
+from ._waiting import wait_in_cleanup
 
 Process = subprocess.Popen[bytes]
 Start = Callable[..., Process]  # takes the command, and Popen's `stdout`, `stderr` and `pass_fds`
@@ -96,6 +97,7 @@ class Coordinator:
         self.has_had_member = False
         self.has_steps = False  # The group has taken a step, or has resumed from one.
         self.is_stopping = False
+        self._has_confirmed_stop = False
         self.summary: Json | None = None
         self.error_text = ""  # This is all output that is not an event.
         self._last_note = ""
@@ -176,7 +178,7 @@ class Coordinator:
             self.address = note.split()[2]
             self._address_known.set()
         elif note.startswith("stopping "):
-            self.is_stopping = True
+            self.is_stopping = self._has_confirmed_stop = True
 
     @property
     def last_error(self) -> str:
@@ -209,6 +211,16 @@ class Coordinator:
         code = self.process.wait()
         self._output_ended.wait()
         return code
+
+    def wait_for_stop(self) -> bool:
+        """Follows `stop`. Returns False if the coordinator stays silent after Ctrl-C, and is left to end by itself.
+
+        One that answers is writing its checkpoint, and the end of this process could also be that of its container.
+        """
+        if not wait_in_cleanup(lambda wait_s: self._output_ended.wait(wait_s) or self._has_confirmed_stop):
+            return False
+        self.wait()
+        return True
 
     def stop(self) -> None:
         """Asks for a checkpoint and an end, unless Ctrl-C has done so. A second signal would discard the checkpoint."""

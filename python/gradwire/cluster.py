@@ -26,6 +26,7 @@ from ._matrices._in_process import InProcess, shows_progress
 from ._matrices._nearest import Neighbours
 from ._matrices._service import OwnService
 from ._paths import absolute
+from ._waiting import call_interruptibly
 from ._warnings import warn_caller
 from .errors import Error, InputError, PeerError
 
@@ -154,9 +155,9 @@ class Cached:
 
 
 def _connect(path: str | os.PathLike[str]) -> _memory.Handle:
-    pointer = ctypes.c_void_p()
-    check(api().gradwire_cluster_open(pointer, os.fsencode(path)))
-    return _memory.Handle(pointer, api().gradwire_cluster_close)
+    connection = _memory.Handle(ctypes.c_void_p(), api().gradwire_cluster_close)
+    call_interruptibly(lambda: check(api().gradwire_cluster_open(connection._as_parameter_, os.fsencode(path))))
+    return connection
 
 
 class Cluster:

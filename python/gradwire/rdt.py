@@ -10,7 +10,6 @@ import threading
 import time
 import weakref
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future
 from ctypes import byref, c_char_p, c_size_t, c_uint64, c_void_p
 from typing import Any, NoReturn, Self, TypeVar
 
@@ -18,7 +17,7 @@ from ._addresses import Address, address_text
 from ._daemon_call import DaemonCall
 from ._keys import KeyFile, key_path
 from ._native import library
-from ._waiting import SLICE_S, handles_signals, slices
+from ._waiting import GRACE_S, SLICE_S, call_interruptibly, handles_signals, slices, wait_in_cleanup
 from .errors import Error, InputError, PeerError, Timeout
 
 
@@ -57,7 +56,6 @@ _SILENCE_MIN_S = 0.1
 _REFUSAL_LOG_S = 600  # a machine that keeps trying a wrong key is logged once in this time
 _REFUSAL_CHECK_S = 1  # a refused peer does not make a listener readable
 _REFUSALS_PER_CHECK = 16  # as many as librdt keeps; without a limit, a flood of them would hold up `accept`
-_DIAL_S = 2  # for the first attempt, which Ctrl-C cannot end
 _DIAL_TCP_S = 8  # each attempt also opens a new stream, perhaps through a congested tunnel
 
 
@@ -202,9 +200,8 @@ class _Closing:
 
     def __call__(self) -> None:
         try:
-            for wait_s in slices(self.linger_s):
-                if _function("socket_shutdown")(self._socket, _nanoseconds(wait_s)) != _ETIMEDOUT:
-                    break
+            shut_down = _function("socket_shutdown")
+            wait_in_cleanup(lambda wait_s: shut_down(self._socket, _nanoseconds(wait_s)) != _ETIMEDOUT, self.linger_s)
         finally:
             _function("socket_close")(self._socket, _nanoseconds(0))
 
@@ -250,34 +247,33 @@ class Interrupt:
 
 
 @contextlib.contextmanager
-def _in_thread(call: Callable[[], _Result]) -> Iterator[Future[_Result]]:
-    """Starts a call in a thread of its own, and interrupts it when the block ends."""
+def _ending_with_block(call: Callable[[], _Result]) -> Iterator[Callable[[], _Result]]:
+    """Returns the call in a form for a different thread. The end of the block interrupts it."""
     own_interrupt = Interrupt()
     interrupt = _attached.interrupts[-1] if _attached.interrupts else own_interrupt
-    outcome: DaemonCall[_Result] = DaemonCall()
 
     def run() -> _Result:
         with interrupt:
             return call()
 
     try:
-        outcome.start(run)
-        yield outcome
+        yield run
     finally:
         own_interrupt.set()
 
 
 def _call_interruptibly(call: Callable[[], _Result]) -> _Result:
-    """Makes a long call that cannot be cut into short ones. It runs in a thread, so that Ctrl-C works."""
-    with _in_thread(call) as outcome:
-        return outcome.result()
+    with _ending_with_block(call) as run:
+        return call_interruptibly(run)
 
 
 async def _call_async(call: Callable[[], _Result]) -> _Result:
     """Makes a long call whose end no descriptor shows. Cancelling the task interrupts it."""
     import asyncio
 
-    with _in_thread(call) as outcome:
+    outcome: DaemonCall[_Result] = DaemonCall()
+    with _ending_with_block(call) as run:
+        outcome.start(run)
         return await asyncio.wrap_future(outcome)
 
 
@@ -439,22 +435,17 @@ class Endpoint:
         """
         pointer, config = c_void_p(), _Config(key_file, message_max, silence_timeout, plain, rate_limit)
         text = address_text(address)
-        if tcp:
-            return cls(_dial_tcp(text, timeout, config))
 
-        def dial(kind: type[Self], wait_s: float) -> Self:
-            status = _function("dial")(byref(pointer), text.encode(), byref(config), _nanoseconds(wait_s))
+        def dial(kind: type[Self]) -> Self:
+            if tcp:
+                return kind(_dial_tcp(text, timeout, config))
+            wait_ns = _nanoseconds(next(slices(timeout, math.inf)))
+            status = _function("dial")(byref(pointer), text.encode(), byref(config), wait_ns)
             _check(status, f"connect to {text}", config.why)
             return kind(pointer)
 
-        start = time.monotonic()
-        try:
-            return dial(cls, next(slices(timeout, _DIAL_S)))
-        except Timeout:
-            if _time_left(timeout, start) == 0:
-                raise
         # Each attempt starts a new handshake, so short ones would never finish on a slow path.
-        return _call_interruptibly(lambda: dial(cls, _time_left(timeout, start)))
+        return _call_interruptibly(lambda: dial(cls))
 
     @classmethod
     async def connect_async(cls, address: Address, timeout: float | None = 10, **options: Any) -> Self:
@@ -598,6 +589,10 @@ class Endpoint:
         return self
 
     async def __aexit__(self, error_type: object, *_: object) -> None:
+        import asyncio
+
+        if error_type in (asyncio.CancelledError, KeyboardInterrupt):  # Ctrl-C cancels the task of `asyncio.run`.
+            self._closing.linger_s = GRACE_S
         await _call_async(lambda: self.__exit__(error_type))
 
 
@@ -681,8 +676,8 @@ class _PrimaryListener(Listener):
 
 
 def _connect_primary(address: str, timeout: float, key_file: KeyFile, message_max: int, prefers_tcp: bool) -> Endpoint:
-    pointer = _dial_tcp(address, timeout, _Config(key_file, message_max), "dial_primary")
-    endpoint = Endpoint(pointer)
+    config = _Config(key_file, message_max)
+    endpoint = _call_interruptibly(lambda: Endpoint(_dial_tcp(address, timeout, config, "dial_primary")))
     if prefers_tcp:
-        _check(_function("socket_prefer_tcp")(pointer), f"prefer TCP for {address}")
+        _check(endpoint._handle.call_once("socket_prefer_tcp"), f"prefer TCP for {address}")
     return endpoint

@@ -138,10 +138,11 @@ class Run:
         return self._coordinator.exit_code() is not None
 
     def _halt(self) -> None:
-        """Stops the run if it still runs, and hands its weights to the model."""
+        """Stops the run if it still runs, and hands its weights to the model, unless it stays silent after Ctrl-C."""
         self._coordinator.stop()
         try:
-            self._coordinator.wait()
+            if not self._coordinator.wait_for_stop():
+                return
         except KeyboardInterrupt:
             self._coordinator.process.terminate()
             raise
@@ -184,9 +185,10 @@ class Run:
         raise run_error
 
     def _add_resume_note(self, error: BaseException) -> None:
-        was_killed = self._coordinator.wait() < 0
+        code = self._coordinator.exit_code()
+        lacks_summary = code is None or code < 0
         has_checkpoint = (self._summary or {}).get("checkpoint") or (
-            was_killed and any(self._directory.glob("ckpt-*[0-9]")))
+            lacks_summary and any(self._directory.glob("ckpt-*[0-9]")))
         if self._can_resume and has_checkpoint and keep_after(error, self._directory):
             call = resume_call(str(self._directory), self._placement)
             error.add_note(f"The run has a checkpoint; continue with {call}.")

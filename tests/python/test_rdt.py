@@ -135,17 +135,15 @@ class EndpointTest(unittest.TestCase):
             self.assertRaisesRegex(gradwire.Error, "closed", waiting.result)
         self.assertEqual(call_count, 2)
 
-    def test_a_handshake_may_outlast_the_first_attempt(self):
+    def test_a_signal_ends_a_handshake(self):
         silent = self.enterContext(socket.socket(type=socket.SOCK_DGRAM))
         silent.bind(("127.0.0.1", 0))
         nowhere = f"127.0.0.1:{silent.getsockname()[1]}"
-        with mock.patch.object(rdt, "_DIAL_S", 0):
-            rdt.Endpoint.connect(self.listener.address, 60).close()
-            self.assertRaises(gradwire.Timeout, rdt.Endpoint.connect, nowhere, 0.1)
-            signal.signal(signal.SIGALRM, signal.default_int_handler)
-            with self.assertRaises(KeyboardInterrupt):
-                signal.setitimer(signal.ITIMER_REAL, 0.1)
-                rdt.Endpoint.connect(nowhere, None)
+        self.assertRaises(gradwire.Timeout, rdt.Endpoint.connect, nowhere, 0.1)
+        signal.signal(signal.SIGALRM, signal.default_int_handler)
+        with self.assertRaises(KeyboardInterrupt):
+            signal.setitimer(signal.ITIMER_REAL, 0.1)
+            rdt.Endpoint.connect(nowhere, None)
 
     def test_an_interrupt_ends_other_threads_waits(self):
         def wait(call):

@@ -3,15 +3,24 @@
 #include "runner.h"
 
 #include "../error.h"
+#include "../interruptible.h"
 
 #include <cluster/member/sampler.h>
 #include <cluster/runtime/background.h>
 #include <cluster/util/numbers.h>
 
 #include <fenv.h>
+#include <stdatomic.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
+
+static atomic_bool is_interrupted;
+
+void gradwire_set_interrupted(bool is_set)
+{
+    is_interrupted = is_set;
+}
 
 void runner_open(struct runner *runner, const struct gradwire_elastic_options *options)
 {
@@ -30,6 +39,7 @@ static void step(void *state, const struct input *input, uint64_t at_ns, struct 
     struct runner *runner = state;
     const struct input stop = {.kind = IN_STOP, .ep = input->ep};
 
+    silence_watch_on_input(&runner->watch, input);
     pthread_mutex_lock(&runner->mutex);
     const bool leaves = input->kind == IN_TIME && runner->must_leave && !runner->is_leaving;
 
@@ -73,7 +83,15 @@ static void on_event(void *state, const struct event *event, uint64_t at_ns)
 
 static void on_turn(void *state, uint64_t at_ns)
 {
-    sampler_on_turn(((struct runner *)state)->worker, at_ns);
+    struct runner *runner = state;
+
+    sampler_on_turn(runner->worker, at_ns);
+    if (is_interrupted && silence_watch_check(&runner->watch, host_endpoint(runner->host), at_ns)) {
+        pthread_mutex_lock(&runner->mutex);
+        runner->must_leave = true;
+        pthread_mutex_unlock(&runner->mutex);
+        host_wake(runner->host);
+    }
 }
 
 static void *run_host(void *state)

@@ -4,6 +4,8 @@
 
 /* Runs the network side of a group's member on a node's event loop, in a background thread. */
 
+#include "silence_watch.h"
+
 #include <cluster/member/worker.h>
 #include <cluster/runtime/host.h>
 #include <gradwire/elastic.h>
@@ -31,6 +33,7 @@ struct runner {
     struct host *host;
     pthread_t thread;
     bool has_thread;
+    struct silence_watch watch; /* of that thread */
 
     pthread_mutex_t mutex; /* for the rest, and for the client's state */
     pthread_cond_t changed;

@@ -143,6 +143,8 @@ static int cache(struct gradwire_cluster *cluster, struct service_request *reque
 
     if ((!source->data && !source->cached) || request->n == 0)
         return error_set(GRADWIRE_EINVAL, "an empty operand cannot be cached");
+    if (!service_may_wait())
+        return GRADWIRE_PENDING; /* before it copies the operand in vain */
     pthread_mutex_lock(&cluster->link.mutex);
     int err = source->cached ? 0 : shared_take(&cluster->buffers, len, &buffer);
     if (err == 0) {

@@ -165,6 +165,8 @@ int shared_take(struct shared_buffers *buffers, size_t len, struct shared_buffer
     }
     if (empty == BUFFERS_MAX)
         return error_set(GRADWIRE_ENOMEM, "all %d shared buffers are in use", BUFFERS_MAX);
+    if (!service_may_wait())
+        return GRADWIRE_PENDING;
     *out = &buffers->all[empty];
     return create(buffers, empty, len);
 }

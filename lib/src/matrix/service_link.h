@@ -34,6 +34,9 @@ struct service_link {
     struct service_call *pending[SERVICE_PENDING_MAX]; /* by id */
 };
 
+/* false: service_send and service_ask return GRADWIRE_PENDING in this thread instead of waiting. */
+bool service_may_wait(void);
+
 /* These return a socket for service_open, or an error. */
 int service_connect(const char *path);
 int service_copy_socket(int fd);

@@ -203,9 +203,11 @@ static int wait_until(struct gradwire_split *member, uint64_t until_ns)
     if (is_refusal && worker_has_bad_launch(member->runner.worker))
         return error_set(GRADWIRE_EINVAL, "%s", member->runner.exit_text);
     if (member->runner.has_ended) {
-        return error_set(member->runner.exit_code == WORKER_DONE ? GRADWIRE_ESTOPPED
-                         : is_refusal                            ? GRADWIRE_EMISMATCH
-                                                                 : GRADWIRE_EPEER,
+        const bool is_stop = member->runner.exit_code == WORKER_DONE || member->runner.is_leaving;
+
+        return error_set(is_stop      ? GRADWIRE_ESTOPPED
+                         : is_refusal ? GRADWIRE_EMISMATCH
+                                      : GRADWIRE_EPEER,
                          "%s", member->runner.exit_text);
     }
     if (clock_now_ns() >= until_ns)

@@ -4,7 +4,6 @@
 import ctypes
 import functools
 import math
-import sys
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
@@ -16,9 +15,10 @@ from numpy.typing import NDArray
 from .. import _memmaps
 from .._binding import DTYPES, PENDING, check
 from .._cluster_binding import Args, Counters, FileArray, Layout, NearestArgs, Operand, api, local_api
+from .._waiting import fatal_interrupt, wait_in_cleanup
 from .._warnings import warn_caller
 from ..errors import Error, InputError, PeerError
-from ._memory import CachedCopy, Handle, LocalConnection, result_array
+from ._memory import CachedCopy, Handle, LocalConnection, ask_service, result_array
 from .._terminal import ProgressLine
 from ._small_integers import suits_bytes
 from ._values import Value, is_file, result_dtype, sent_dtype, view_of
@@ -27,7 +27,7 @@ RANK_MAX = 8  # of a file or a layout
 _EXPANDED_BYTES_MAX = 1 << 20  # up to this size, copying the repeats costs less than describing them
 _SHARED_COPY_BYTES_MAX = 1 << 26  # shared memory is kept for later calls
 _SIGNAL_CHECK_MS = 100
-STOP_WAIT_MS = 2000  # so that Ctrl-C also works if the service is stalled
+STOP_WAIT_S = 2  # for a stalled service
 
 _Result = TypeVar("_Result")
 
@@ -74,13 +74,6 @@ def _free_future(library: ctypes.CDLL, _in_use: object, pointer: ctypes.c_void_p
     library.gradwire_future_free(pointer)
 
 
-def _fatal_interrupt() -> KeyboardInterrupt | None:
-    """Returns the Ctrl-C that has ended the script. Python then still waits for the threads of its futures."""
-    error = getattr(sys, "last_value", None)
-    is_interactive = hasattr(sys, "ps1") or sys.flags.inspect
-    return error if isinstance(error, KeyboardInterrupt) and not is_interactive else None
-
-
 class Call:
     """Collects the arrays of a request, and keeps their memory and their files alive for as long as it needs them."""
 
@@ -99,7 +92,20 @@ class Call:
         self._until_done: list[object] = [connection]
         self._copies: list[tuple[NDArray[Any], NDArray[Any]]] = []  # destination and source, after the reply
         self._future: Handle | None = None  # None: the result needs no computing
-        self._earlier_interrupt = _fatal_interrupt()
+        self._earlier_interrupt = fatal_interrupt()
+
+    def _ask(self, call: Callable[[], int]) -> None:
+        if self._is_local:
+            check(call(), self._api)
+        else:  # After Ctrl-C, the call may still read the operands.
+            in_use = [*self._until_sent]
+            ask_service(call, lambda: self._discard(in_use))
+
+    def _discard(self, in_use: list[object]) -> None:
+        """Cancels a request that was sent only after the caller had left."""
+        if self._future:
+            self._future.free()
+        in_use.clear()
 
     def attach(self, stored: _memmaps.Stored, dtype: np.dtype[Any], shape: tuple[int, ...]) -> Place:
         """Passes an array in a file to the service."""
@@ -114,8 +120,9 @@ class Call:
             strides=(ctypes.c_int64 * len(shape))(*stored.strides),
         )
         number = ctypes.c_uint32()
-        self._until_sent.append(Handle(number, self._api.gradwire_uncache, self.connection))
-        check(self._api.gradwire_attach_file(self.connection, described, number), self._api)
+        handle = Handle(number, self._api.gradwire_uncache, self.connection)
+        self._until_sent.append(handle)
+        self._ask(lambda: self._api.gradwire_attach_file(self.connection, described, handle._as_parameter_))
         return None, number.value, _dense_layout(dtype)
 
     def _place_file(self, value: Value, *, writes: bool) -> Place | None:
@@ -215,7 +222,7 @@ class Call:
         # The handle exists before the call, so that Ctrl-C cannot free the result while the request is pending.
         self._future = Handle(pointer, _free_future, self._api, (args, self._until_done))
         try:
-            check(getattr(self._api, f"gradwire_{name}")(self.connection, args, pointer), self._api)
+            self._ask(lambda: getattr(self._api, f"gradwire_{name}")(self.connection, args, pointer))
         finally:
             self._until_sent.clear()
 
@@ -225,8 +232,9 @@ class Call:
 
     def stop(self) -> None:
         """Cancels the request, and waits until it no longer writes its result."""
+        wait = self._api.gradwire_future_wait
         if self.cancel():
-            self._api.gradwire_future_wait(self._future, STOP_WAIT_MS)
+            wait_in_cleanup(lambda wait_s: wait(self._future, math.ceil(wait_s * 1000)) != PENDING, STOP_WAIT_S)
 
     def progress(self) -> float:
         return float(self._api.gradwire_future_progress(self._future)) if self._future else 1.0
@@ -240,7 +248,7 @@ class Call:
             return False
         if check(self._api.gradwire_future_wait(self._future, _SIGNAL_CHECK_MS), self._api) != PENDING:
             return False
-        if _fatal_interrupt() not in (None, self._earlier_interrupt):
+        if fatal_interrupt() not in (None, self._earlier_interrupt):
             raise KeyboardInterrupt
         return True
 
@@ -291,7 +299,7 @@ def cache(connection: Handle, value: Value) -> tuple[Handle, Value]:
     if handle.suits_bytes and given_dtype == dtype and not value.is_file:
         given_dtype = np.dtype(np.int64)  # the service converts it, and so knows that the copy holds integers
     source = call.add_operand(compact, given_dtype)
-    source_dtype = dtype if source.cached else given_dtype
-    check(api().gradwire_cache_typed(connection, source, compact.size, dtype_code(source_dtype), number))
+    code = dtype_code(dtype if source.cached else given_dtype)
+    call._ask(lambda: api().gradwire_cache_typed(connection, source, compact.size, code, handle._as_parameter_))
     strides = tuple(math.prod(compact.shape[axis + 1 :]) * dtype.itemsize for axis in range(len(compact.shape)))
     return handle, replace(Value(handle, dtype, compact.shape, strides).broadcast_to(value.shape), axes=value.axes)

@@ -2,12 +2,12 @@
 """The future of a request, which can be cancelled while the service works on it."""
 
 import concurrent.futures
-import contextlib
 from collections.abc import Callable
-from concurrent.futures import CancelledError, Future
+from concurrent.futures import Future
 from typing import TypeVar
 
-from ._call import STOP_WAIT_MS, Call
+from .._waiting import wait_in_cleanup
+from ._call import STOP_WAIT_S, Call
 
 _CANCEL_WAIT_S = 10  # so that a stalled service does not hold the caller
 _PROGRESS_S = 0.1
@@ -50,8 +50,7 @@ class CallFuture(Future[_Result]):
         call = self._call
         self._is_cancelling = True
         if call and call.cancel():
-            with contextlib.suppress(CancelledError, TimeoutError):
-                self.exception(wait_s)
+            wait_in_cleanup(lambda slice_s: concurrent.futures.wait([self], slice_s).done, wait_s)
         else:
             self._is_cancelling = False
 
@@ -71,5 +70,5 @@ class CallFuture(Future[_Result]):
                 return self._result_with_progress(call)
             return super().result(timeout)
         except KeyboardInterrupt:
-            self._stop(STOP_WAIT_MS / 1000)
+            self._stop(STOP_WAIT_S)
             raise

@@ -12,8 +12,9 @@ from typing import Any, NoReturn
 import numpy as np
 from numpy.typing import DTypeLike, NDArray
 
-from .._binding import check
+from .._binding import PENDING, check
 from .._cluster_binding import api
+from .._waiting import call_interruptibly
 from ..errors import Error, InputError
 
 _SHARED_RESULT_BYTES = 1 << 18  # smaller results are copied out of shared memory
@@ -45,6 +46,21 @@ class CachedCopy(Handle):
     suits_bytes = False  # see _small_integers.suits_bytes
 
 
+def ask_service(call: Callable[[], int], discard: Callable[[], object] = lambda: None) -> None:
+    """Makes a call of the C client that may wait for the service. It must refer to all memory that the client uses.
+
+    Most calls need not wait, and only the others get a thread.
+    """
+    refuse_waits = api().gradwire_cluster_refuse_waits
+    try:
+        refuse_waits(True)
+        status = check(call())
+    finally:
+        refuse_waits(False)
+    if status == PENDING:
+        call_interruptibly(lambda: check(call()), discard)
+
+
 def machine_bytes() -> int:
     return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
 
@@ -56,8 +72,8 @@ def shared_array(
     size = (shape if isinstance(shape, int) else math.prod(shape)) * np.dtype(dtype).itemsize
     allocate = api().gradwire_cluster_alloc_private if is_private else api().gradwire_cluster_alloc
     pointer = ctypes.c_void_p()
-    check(allocate(connection, size, pointer))
     memory: Any = Handle(pointer, api().gradwire_cluster_free, connection)
+    ask_service(lambda: allocate(connection, size, memory._as_parameter_))
     memory.__array_interface__ = {"version": 3, "shape": (size,), "typestr": "|u1", "data": (pointer.value, False)}
     return np.asarray(memory).view(dtype).reshape(shape)
 

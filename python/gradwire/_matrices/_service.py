@@ -10,6 +10,7 @@ import collections
 import contextlib
 import ctypes
 import fcntl
+import functools
 import gc
 import numbers
 import os
@@ -32,6 +33,7 @@ from .._scratch import above_standard_streams
 from .._terminal import plain, write
 from .._thread_limit import THREADS_MAX, thread_limit
 from .._ticket_output import is_private
+from .._waiting import current_interrupt, has_exited, wait_in_cleanup
 from .._warnings import warn_caller, warning_in
 from ..errors import Error, InputError, PeerError
 from ._memory import Handle
@@ -246,7 +248,10 @@ class OwnService:
                 self._process.kill()
             if self._connection:  # This frees its spare buffers, even if results outlive it.
                 api().gradwire_cluster_disconnect(self._connection)
-            self._reap()
+            has_ended = wait_in_cleanup(functools.partial(has_exited, self._process), _EXIT_WAIT_S)
+            if not has_ended and not current_interrupt():  # After Ctrl-C, a pool's host ends by itself.
+                self._process.kill()
+                self._process.wait()
             if self._relay and self._relay is not threading.current_thread():
                 self._relay.join(_EXIT_WAIT_S)
 

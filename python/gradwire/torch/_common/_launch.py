@@ -4,7 +4,6 @@ import contextlib
 import functools
 import os
 import socket
-import subprocess
 import threading
 import time
 from collections.abc import Iterator
@@ -17,7 +16,7 @@ from ..._coordinator_process import Coordinator, start_child
 from ..._finished import has_finished, is_supervised, note_finish
 from ..._hosting.net._link import own_hosts
 from ..._launcher import find_launcher, loopback_identity
-from ..._waiting import slices
+from ..._waiting import has_exited, wait_in_cleanup
 from ...errors import InputError
 from .._internals import is_worker_importing_script
 from ._checkpointing import RUNS, script_name
@@ -185,10 +184,11 @@ class Placement:
         coordinator, self._coordinator = self._coordinator, None
         if not coordinator:
             return
-        for pause in slices(_LEAVE_S, _POLL_S):
-            time.sleep(pause)  # This comes first, so that the latest events have been read.
-            if coordinator.exit_code() is not None or coordinator.member_count == 0:
-                coordinator.stop()
-                with contextlib.suppress(subprocess.TimeoutExpired):
-                    coordinator.process.wait(_LEAVE_S)
-                break
+
+        def is_unused(wait_s: float) -> bool:
+            time.sleep(min(wait_s, _POLL_S))  # This comes first, so that the latest events have been read.
+            return coordinator.exit_code() is not None or coordinator.member_count == 0
+
+        if wait_in_cleanup(is_unused, _LEAVE_S):
+            coordinator.stop()
+            wait_in_cleanup(functools.partial(has_exited, coordinator.process), _LEAVE_S)

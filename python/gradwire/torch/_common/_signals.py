@@ -5,13 +5,16 @@ import threading
 import time
 from typing import Any
 
+from ..._binding import api
 from ..._finished import is_supervised, note_dismissal
+from ..._waiting import current_interrupt
 
 _EXIT_STOPPED = 4  # as for the programs
 _GRACE_S = 1.0
 _DEFAULTS = {signal.SIGINT: signal.default_int_handler, signal.SIGTERM: signal.SIG_DFL}
 
 _received: set[int] = set()  # the signals that have asked this process to stop
+_is_interrupted = False  # Ctrl-C is pending, or its exception is leaving the block
 
 
 class Stopped(SystemExit):
@@ -26,11 +29,19 @@ class _Interrupted(Stopped, KeyboardInterrupt):
     """Ctrl-C, which `except KeyboardInterrupt` must still catch."""
 
 
+def _set_interrupted(is_set: bool) -> None:
+    """Meanwhile, the library does not wait for a silent peer."""
+    global _is_interrupted
+    if is_set != _is_interrupted:
+        _is_interrupted = is_set
+        api().gradwire_set_interrupted(is_set)
+
+
 def stopped_by_group(reason: str) -> Stopped:
     """Returns the exception for a stop that the library reports. After a signal, that only confirms the leaving."""
     if not _received:
         note_dismissal()
-    return Stopped(reason)
+    return _Interrupted(reason) if _is_interrupted else Stopped(reason)
 
 
 class Signals:
@@ -55,6 +66,7 @@ class Signals:
             if signal.getsignal(number) == self._on_signal:
                 signal.signal(number, _DEFAULTS[number])  # type: ignore[arg-type]
         self._replaced = []
+        _set_interrupted(False)
 
     def _on_signal(self, number: int, _: Any) -> None:
         _received.add(number)
@@ -62,6 +74,7 @@ class Signals:
         reason = "training stops on this device" if is_supervised() else "stopped by SIGTERM"
         self._pending = _Interrupted("interrupted") if number == signal.SIGINT else Stopped(reason)
         self._number = number
+        _set_interrupted(number == signal.SIGINT)
         if is_repeated:
             self.check()
         elif self._depth == 0:
@@ -95,6 +108,8 @@ class Signals:
         pending, self._pending = self._pending, None
         if pending:
             raise pending
+        if _is_interrupted and not current_interrupt():  # The script has caught it, and goes on.
+            _set_interrupted(False)
 
     def __enter__(self) -> None:
         self._depth += 1
