@@ -272,7 +272,7 @@ if(NOT GRADWIRE_SANITIZE)
   machine_test(few_threads long)
   machine_test(little_memory long)
   foreach(case small_jobs named_limits small_memory_high stolen_buffer idle_nodes refused_node served_models
-      served_photos crowded_server many_clients)
+      served_photos served_tables crowded_server many_clients)
     gradwire_script_test(NAME e2e_memory_${case} TIMEOUT 180 LABELS e2e
       COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/memory_limits.py ${case})
   endforeach()
@@ -341,6 +341,10 @@ foreach(case thousands markers spellings subtotals large_numbers dates_and_units
   gradwire_script_test(NAME e2e_misread_tables_${case} TIMEOUT 180 LABELS e2e
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/misread_tables.py ${case})
 endforeach()
+gradwire_script_test(NAME e2e_table_oracle TIMEOUT 180 LABELS e2e
+  COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/table_oracle.py 2)
+gradwire_script_test(NAME e2e_table_oracle_seeds TIMEOUT 600 LABELS e2e slow long
+  COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/table_oracle.py 20)
 foreach(case whole_columns distant_values names second_header negative_values bytes_and_floats formula_guards)
   gradwire_script_test(NAME e2e_unusable_data_${case} TIMEOUT 180 LABELS e2e
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/unusable_data.py ${case})
@@ -450,7 +454,8 @@ endforeach()
 gradwire_script_test(NAME e2e_warns_of_a_shared_key LABELS e2e
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/encryption.py warns_of_a_shared_key)
 foreach(case invited_and_uninvited readable_log standalone resume federated launcher variables
-    unwritable_home unusable_secret)
+    unwritable_home unusable_secret one_run_each restart_keeps_ticket unfinished_product own_nodes
+    nowhere_for_a_ticket)
   gradwire_script_test(NAME e2e_access_${case} LABELS e2e TIMEOUT 120
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/access.py ${case})
 endforeach()
