@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/matmul/input_file.h>
 
+#include <coordinator/matmul/records/id_column.h>
 #include <coordinator/matmul/records/id_repeats.h>
 #include <coordinator/matmul/records/id_warnings.h>
 #include <nn/shares.h>
@@ -534,40 +535,34 @@ bool input_view_read(const struct input_view *view, const struct block *block, e
                        file->path, block->f64 ? 64 : 32);
 }
 
-/* Does the column of the sample have only integers, of which none equals the one above? */
-static bool has_changing_integers(const double *column, size_t rows)
+bool input_file_check_id_column(const struct input_file *file)
 {
-    for (size_t i = 0; i < rows; i++)
-        if (column[i] != floor(column[i]) || (i > 0 && column[i] == column[i - 1]))
-            return false;
-    return true;
-}
-
-void input_file_warn_of_id_column(const struct input_file *file)
-{
-    enum { ROWS_MIN = 10, ROWS_MAX = 32, COLS_MIN = 4 };
+    enum { COLS_MAX = 1 << 16 }; /* Among more, one column changes little. */
+    const struct input_request *request = &file->source.request;
+    const struct nn_records_info *info = &file->source.info;
     const struct input_view view = input_view_of(file);
     const struct matrix_file array = array_of(&view);
-    const size_t rows = view.shape[0] < ROWS_MAX ? view.shape[0] : ROWS_MAX, cols = view.shape[1];
-    const size_t sampled[] = {cols / 2, 0, cols - 1};
-    double column[ROWS_MAX];
-    bool has_fractions = false;
+    const size_t rows = view.shape[0] < ID_COLUMN_ROWS ? view.shape[0] : ID_COLUMN_ROWS;
+    const size_t cols = view.shape[1], row_len = cols * sizeof(double);
+    const bool has_chosen_columns = file->is_table || info->names != 0;
+    const bool declines_ids = request->options.id && strcmp(request->options.id, "none") == 0;
 
-    if (file->is_table || rows < ROWS_MIN || cols < COLS_MIN)
-        return;
-    for (size_t i = 0; i < sizeof sampled / sizeof *sampled; i++) {
-        const struct panel panel = {sampled[i] * sizeof(double), rows, sizeof(double),
-                                    cols * sizeof(double)};
-
-        if (matrix_file_read(&array, true, &panel, column) != 0)
-            return;
-        for (size_t row = 0; i == 0 && row < rows; row++)
-            has_fractions |= column[row] > floor(column[row]);
-        if (has_fractions && has_changing_integers(column, rows)) {
-            input_say(&file->source.request, true,
-                      "column %zu of the vectors, counting from 0, looks like an identifier, but "
-                      "is used as data; to leave it out, save the vectors without it",
-                      sampled[i]);
-        }
+    if (has_chosen_columns || declines_ids || info->ids != NN_IDS_NONE || cols > COLS_MAX)
+        return true;
+    double *values = malloc(rows * row_len);
+    if (!values)
+        return input_lack_memory(request);
+    /* The search itself reports a file that cannot be read. */
+    const int err =
+        matrix_file_read(&array, true, &(struct panel){0, rows, row_len, row_len}, values);
+    const size_t col = err ? cols : id_column_find(values, rows, cols);
+    free(values);
+    if (col < cols) {
+        failure_doubt(
+            file->failure,
+            "%.400s: column %zu of the vectors, counting from 0, has integers that look "
+            "like ids or labels; save the vectors without it, or if it is a feature, add %s none",
+            file->path, col, request->options.id_option);
     }
+    return true;
 }

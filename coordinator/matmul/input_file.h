@@ -94,7 +94,8 @@ void input_view_transpose(struct input_view *view);
 bool input_view_read(const struct input_view *view, const struct block *block, enum block_side side,
                      const struct panel *panel, void *out);
 
-/* After the conversion: warns if an array of fractions begins or ends with a column of integers. */
-void input_file_warn_of_id_column(const struct input_file *file);
+/* After the conversion, for a search of its rows: records a doubt if a column of an array looks
+ * like ids. */
+bool input_file_check_id_column(const struct input_file *file);
 
 #endif

@@ -311,7 +311,12 @@ static bool convert_inputs(struct stored_product *product, bool resumes)
     char text[2 * MATMUL_WHY_MAX];
 
     for (size_t i = 0; i < product->operands->files_count; i++) {
-        if (!input_file_convert(&product->operands->files[i], product->dir, (enum block_side)i))
+        struct input_file *file = &product->operands->files[i];
+        const bool searches_rows =
+            file->source.request.searches && !product->request->transposed[i];
+
+        if (!input_file_convert(file, product->dir, (enum block_side)i) ||
+            (searches_rows && !input_file_check_id_column(file)))
             return false;
     }
     name_pairing_check(product->operands, failure);

@@ -171,11 +171,22 @@ def folders():
             place.put(f"{AWKWARD}/part_{i:0{i % 3}}.npy", part.astype(("f2", ">f4", "f8")[i % 3], "CF"[i % 2]))
             place.put(f"{AWKWARD}/ids_{i}.npy", np.arange(5))
         place.put(f"{AWKWARD}/part_12.npy", X[:0])
-        for stray in ("._part_0.npy", "_SUCCESS", "README.md", "state.json", "part_3.npy.tmp", "old/part_0.npy"):
+        for stray in ("._part_0.npy", "_SUCCESS", "README.md", "state.json", "part_3.npy.tmp", "old/notes.txt"):
             place.put(f"{AWKWARD}/{stray}", "stray")
         place.finds(AWKWARD)
         place.said("13 shards, from part_0.npy to part_12.npy")
-        place.said("left out README.md, _SUCCESS, part_3.npy.tmp, state.json")
+        place.said("left out README.md, _SUCCESS, part_3.npy.tmp")
+        place.said("found no such vectors in ids_0.npy")
+        for name, content, saying in (
+            ("old/part_0.npy", X, "seems to have records too, but is in a subfolder"),
+            ("more.fvecs", vecs(X), "seems to have records too, but is not of the shards' kind"),
+            ("labels.npy", np.eye(20, dtype="i4"), "seems to have records too"),
+            ("more.csv.zst", b"\x28\xb5\x2f\xfd\0\0", "cannot be read and may have records"),
+        ):
+            path = place.path / place.put(f"{AWKWARD}/{name}", content)
+            place.search(AWKWARD, expect=2)
+            place.said(f"{name}: {saying}.*quoted pattern")
+            path.unlink()
         place.fails(AWKWARD, out=f"{AWKWARD}/part_0.npy", saying="would replace an input")
         place.put(f"{AWKWARD}/norms.npy", X[:, 0])
         place.fails(AWKWARD, saying="length 20, but norms.npy has 60")
@@ -183,7 +194,7 @@ def folders():
         place.put(f"{AWKWARD}/norms.npy", X[:1])
         (place.path / AWKWARD / "part_4.npy").unlink()
         place.finds(AWKWARD, a=X[np.r_[0, :20, 25:60]])
-        place.said("warning:.*the shards include norms.npy")
+        place.said("the shards include norms.npy")
         place.said("warning:.*missing before part_05.npy")
         place.put(f"{AWKWARD}/part_4.npy", np.r_[X[:2], X[:1] * np.nan])
         place.fails(AWKWARD, saying="part_4.npy: row 2, column 0 is NaN")
@@ -299,8 +310,8 @@ def id_columns():
             assert place.finds(place.put("x.csv", text))["row_ids"].tolist() == TEXTS
             assert "row_ids" not in place.finds("x.csv", "--id", "none")
         assert "row_ids" not in place.finds(place.put("x.csv", table(["", *NAMES], range(1, 61), X)))
-        place.search(place.put("x.npy", np.c_[X, shuffled]))
-        place.said("warning: x.npy: column 20 ")
+        place.fails(place.put("x.npy", np.c_[X, shuffled]), saying="x.npy: column 20 .* ids")
+        place.search("x.npy", *place.advice())
         for x in (X, small):
             place.finds(place.put("x.csv", table(None, x)), a=x)
             assert "x.csv" not in place.log, place.log

@@ -39,21 +39,25 @@ static bool copy_rows(struct record_stream *stream, const struct nn_records_info
     return ok;
 }
 
-/* The same bytes as the answer of the chooser, and as that for pickled ids. */
+/* The same bytes as the answer of the chooser, as that for pickled ids, and as a verdict. */
 static void read_choices(const uint8_t *bytes, size_t len, struct progress *progress)
 {
-    for (int is_for_ids = 0; is_for_ids < 2; is_for_ids++) {
+    enum { ROLES, IDS, VERDICT, ANSWERS };
+
+    for (int answer = 0; answer < ANSWERS; answer++) {
         struct failure failure = {.code = 0};
         const struct input_request request = {"input", .progress = progress, .failure = &failure};
         struct record_stream stream = {&request,
                                        .fd = open(fuzz_file(0, bytes, len), O_RDONLY | O_CLOEXEC)};
         char roles[] = "----";
         enum nn_id_type id_type;
+        enum shard_verdict verdict;
         bool has_lists;
 
         assert(stream.fd >= 0);
-        const bool ok = is_for_ids ? record_stream_read_id_type(&stream, &id_type)
-                                   : record_stream_read_roles(&stream, roles, &has_lists);
+        const bool ok = answer == IDS       ? record_stream_read_id_type(&stream, &id_type)
+                        : answer == VERDICT ? record_stream_read_verdict(&stream, &verdict)
+                                            : record_stream_read_roles(&stream, roles, &has_lists);
         assert(ok == (failure_text(&failure) == NULL));
         assert(strspn(roles, "vi-") == sizeof roles - 1);
         close(stream.fd);

@@ -182,8 +182,6 @@ static bool choose_ids(struct stored_product *product)
             view->shape[0] != view->file->layout.rows)
             continue;
         ids[i] = view->file->ids;
-        if (i < product->operands->files_count)
-            input_file_warn_of_id_column(view->file);
         const bool is_new = ids[i] && (i == BLOCK_A || ids[i] != ids[BLOCK_A]);
         if (is_new && output_file_is_csv(product->dir))
             id_warnings_check_csv(ids[i], &view->file->source.request);

@@ -69,7 +69,8 @@ static void add_request(struct python_command *command, const struct input_reque
 /* What the child reads on its stdin. */
 struct child_input {
     const struct shard_list *list; /* a path for each shard; or NULL, and the text */
-    bool has_rows;                 /* the shard's rows and a space precede each path */
+    bool is_examined; /* only the files that need Python, each after its format and a space */
+    bool has_rows;    /* the shard's rows and a space precede each path */
     const char *text;
     size_t len;
 };
@@ -81,7 +82,10 @@ static int write_input(int fd, const struct child_input *input)
     for (size_t i = 0; !err && input->list && i < input->list->count; i++) {
         const struct shard *shard = &input->list->shards[i];
 
-        if ((input->has_rows && dprintf(fd, "%" PRIu64 " ", shard->rows) < 0) ||
+        if (input->is_examined && shard->verdict != SHARD_NEEDS_PYTHON)
+            continue;
+        if ((input->is_examined && dprintf(fd, "%s ", formats[shard->format].word) < 0) ||
+            (input->has_rows && dprintf(fd, "%" PRIu64 " ", shard->rows) < 0) ||
             dprintf(fd, "%s%c", shard->path, '\0') < 0)
             err = errno;
     }
@@ -149,6 +153,37 @@ struct record_child *record_child_read_ids(const struct input_request *request,
         return NULL;
     add_request(&command, request);
     return start(&command, request, (struct child_input){.list = list, .has_rows = true});
+}
+
+bool record_child_examine(const struct input_request *request, struct shard_list *files,
+                          size_t width)
+{
+    struct python_command command;
+    char problem[MATMUL_WHY_MAX], number[sizeof "18446744073709551615"];
+    size_t idx = 0;
+
+    while (idx < files->count && files->shards[idx].verdict != SHARD_NEEDS_PYTHON)
+        idx++;
+    if (idx == files->count)
+        return true;
+    text_format(problem, sizeof problem,
+                "%.400s: may have records too, and needs the Python package; choose the files with "
+                "a quoted pattern, or run",
+                files->shards[idx].path);
+    if (!open_command(&command, request, "examine", problem))
+        return false;
+    text_format(number, sizeof number, "%zu", width);
+    python_command_add(&command, "--width=", number);
+    add_request(&command, request);
+    struct record_child *child =
+        start(&command, request, (struct child_input){.list = files, .is_examined = true});
+    bool ok = child != NULL;
+    for (; ok && idx < files->count; idx++)
+        if (files->shards[idx].verdict == SHARD_NEEDS_PYTHON)
+            ok = record_stream_read_verdict(&child->stream, &files->shards[idx].verdict);
+    ok = ok && record_stream_read_end(&child->stream);
+    record_child_close(child);
+    return ok;
 }
 
 int record_child_choose_columns(void *arg, const char *description, size_t len, char *roles,

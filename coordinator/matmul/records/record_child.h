@@ -23,6 +23,10 @@ void record_child_close(struct record_child *child);
 struct record_child *record_child_read_ids(const struct input_request *request,
                                            const struct shard_list *list);
 
+/* Gives a verdict to the files that need Python for one.  `width` is the length of the vectors. */
+bool record_child_examine(const struct input_request *request, struct shard_list *files,
+                          size_t width);
+
 /* For struct nn_column_chooser, whose `arg` is the request.  NN_EFORMAT: the failure is set. */
 int record_child_choose_columns(void *arg, const char *description, size_t len, char *roles,
                                 struct nn_error *error);

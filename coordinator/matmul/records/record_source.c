@@ -2,6 +2,7 @@
 #include <coordinator/matmul/records/record_source.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/matmul/records/other_files.h>
 #include <train/table_converter.h>
 
 #include <errno.h>
@@ -177,7 +178,7 @@ static bool add_shard(struct nn_records_info *all, const struct nn_records_info 
     return true;
 }
 
-static bool open_folder(struct record_source *source)
+static bool open_shards(struct record_source *source)
 {
     struct nn_records_info *all = &source->info, info;
     struct printed_notes printed = {.count = 0};
@@ -227,6 +228,28 @@ static bool open_folder(struct record_source *source)
     }
     all->layout.rank = 2;
     return true;
+}
+
+/* The other files are compared with the shards, which are opened again if some of those join them.
+ */
+static bool open_folder(struct record_source *source)
+{
+    const size_t count = source->list.count;
+
+    if (!open_shards(source))
+        return false;
+    if (!source->list.others || source->info.layout.rows == 0)
+        return true;
+    struct nn_npy_layout layout = source->info.layout;
+    layout.rank = source->has_name_ids ? 1 : 2;
+    if (!other_files_examine(&source->list, &source->request, &layout) ||
+        !shard_list_take_others(&source->list, &source->request))
+        return false;
+    if (source->list.count == count)
+        return true;
+    record_child_close(source->ids_child);
+    source->ids_child = NULL;
+    return open_shards(source);
 }
 
 static bool open_single(struct record_source *source)

@@ -158,6 +158,20 @@ bool record_stream_read_id_type(struct record_stream *stream, enum nn_id_type *o
     return true;
 }
 
+bool record_stream_read_verdict(struct record_stream *stream, enum shard_verdict *out)
+{
+    char line[TEXT_MAX] = "";
+    const char *rest = expect(stream, "choice", line);
+
+    if (!rest)
+        return false;
+    const int verdict = config_choice("unlike alike unreadable", rest);
+    if (verdict < 0)
+        return refuse_answer(stream);
+    *out = (enum shard_verdict)verdict;
+    return true;
+}
+
 bool record_stream_copy(struct record_stream *stream, const struct nn_records_info *info,
                         struct record_copy *copy)
 {

@@ -6,6 +6,7 @@
  * and their error becomes the failure. */
 
 #include <coordinator/matmul/records/record_copy.h>
+#include <coordinator/matmul/records/shard.h>
 
 /* The owner zeroes it, and sets the first two. */
 struct record_stream {
@@ -25,6 +26,7 @@ bool record_stream_read_roles(struct record_stream *stream, char *roles, bool *h
 
 /* Reads the type of pickled ids.  They follow as rows without elements. */
 bool record_stream_read_id_type(struct record_stream *stream, enum nn_id_type *out);
+bool record_stream_read_verdict(struct record_stream *stream, enum shard_verdict *out);
 
 /* Reads all rows, and the end. */
 bool record_stream_copy(struct record_stream *stream, const struct nn_records_info *info,

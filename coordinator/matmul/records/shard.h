@@ -4,16 +4,32 @@
 
 /* One file of an input. */
 
+#include <nn/records.h>
+
 #include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 #include <sys/stat.h>
+
+/* Whether another file of a folder has records like those of the shards. */
+enum shard_verdict {
+    SHARD_UNLIKE,
+    SHARD_ALIKE,
+    SHARD_UNREADABLE,
+    SHARD_DOUBTFUL,
+    SHARD_NEEDS_PYTHON
+};
 
 struct shard {
     char *path;
     struct stat opened;
     uint64_t start; /* the bytes of the shards before it */
     uint64_t rows;  /* for the reader to set */
+
+    /* Only of those other files. */
+    enum nn_record_format format;
+    enum shard_verdict verdict;
+    bool is_in_subfolder;
 };
 
 /* Without its folder. */

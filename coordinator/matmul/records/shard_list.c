@@ -9,6 +9,8 @@
 #include <assert.h>
 #include <dirent.h>
 #include <errno.h>
+#include <fnmatch.h>
+#include <fts.h>
 #include <glob.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -46,14 +48,14 @@ static void add_name(struct name_sample *sample, const char *name)
                     name);
 }
 
-static void say_names(const struct input_request *request, bool warns, const char *what,
+static void say_names(const struct input_request *request, const char *what,
                       struct name_sample *sample)
 {
     if (sample->count > NAMES_SHOWN)
         text_append(sample->text, sizeof sample->text, " and %zu more",
                     sample->count - NAMES_SHOWN);
     if (sample->count > 0)
-        input_say(request, warns, "%s %s", what, sample->text);
+        input_say(request, false, "%s %s", what, sample->text);
 }
 
 /* ---------- names ---------- */
@@ -292,34 +294,89 @@ static bool refuse_folder(const struct shard_list *list, const struct input_requ
         request->path, folders.text, folders.count > NAMES_SHOWN ? ", ..." : "");
 }
 
-static bool drop_strays(struct shard_list *list, const struct input_request *request)
+/* No reader takes these, so they cannot be shown to have no records. */
+static bool is_foreign(const struct shard *file)
+{
+    return fnmatch("*.@(@(csv|tsv|json|jsonl|npy|parquet).@(zst|bz2|xz|lz4|zip)|orc|avro)",
+                   shard_name(file), FNM_EXTMATCH | FNM_CASEFOLD) == 0;
+}
+
+static bool may_have_records(const struct shard *file, const struct input_request *request)
+{
+    const bool is_empty = S_ISREG(file->opened.st_mode) && file->opened.st_size == 0;
+    struct stat output;
+
+    if (is_empty || (kind_of(file) == KINDS && !is_foreign(file)))
+        return false;
+    return stat(request->output, &output) < 0 || output.st_dev != file->opened.st_dev ||
+           output.st_ino != file->opened.st_ino;
+}
+
+/* Such are the unfinished work of Spark and of this command. */
+static bool is_ignored(const char *name)
+{
+    return fnmatch("@(.*|~$*|_temporary|lost+found|*.partial)", name, FNM_EXTMATCH) == 0;
+}
+
+static bool add_subfolder(struct shard_list *others, const struct input_request *request,
+                          char *folder)
+{
+    const size_t first = others->count;
+    FTS *tree = fts_open((char *[]){folder, NULL}, FTS_LOGICAL, NULL);
+    bool ok = tree || input_lack_memory(request);
+
+    for (FTSENT *entry; ok && (entry = fts_read(tree));) {
+        if (is_ignored(entry->fts_name)) {
+            fts_set(tree, entry, FTS_SKIP);
+        } else if (entry->fts_info == FTS_DNR || entry->fts_info == FTS_ERR) {
+            failure_doubt(request->failure, "%.400s: %s", entry->fts_path,
+                          strerror(entry->fts_errno));
+        } else if (entry->fts_info == FTS_F &&
+                   may_have_records(
+                       &(struct shard){.path = entry->fts_path, .opened = *entry->fts_statp},
+                       request)) {
+            ok = add_file(others, request, entry->fts_path);
+        }
+    }
+    if (tree)
+        fts_close(tree);
+    for (size_t i = first; i < others->count; i++)
+        others->shards[i].is_in_subfolder = true;
+    return ok;
+}
+
+static bool set_aside_others(struct shard_list *list, const struct input_request *request)
 {
     const size_t best = choose_kind(list);
-    struct name_sample strays[2] = {{.count = 0},
-                                    {.count = 0}}; /* by whether they may hold records */
+    const bool has_manifest = folder_saved_kind(request->path) != NULL;
+    struct name_sample unread = {.count = 0};
     size_t kept = 0;
 
     if (best == KINDS)
         return refuse_folder(list, request);
+    list->others = calloc(1, sizeof *list->others);
+    if (!list->others)
+        return input_lack_memory(request);
+    bool ok = true;
     for (size_t i = 0; i < list->count; i++) {
-        const struct shard *shard = &list->shards[i];
-        const size_t kind = kind_of(shard);
+        const struct shard *file = &list->shards[i];
 
-        if (kind == best) {
-            list->shards[kept++] = *shard;
+        if (kind_of(file) == best) {
+            list->shards[kept++] = *file;
             continue;
         }
-        const bool has_data_suffix =
-            kind < KINDS && (kind % SUFFIXES < STRONG_SUFFIXES || kind == best + SUFFIXES);
-        if (!is_partition(shard))
-            add_name(&strays[has_data_suffix || S_ISDIR(shard->opened.st_mode)], shard_name(shard));
-        free(shard->path);
+        if (S_ISDIR(file->opened.st_mode))
+            ok = ok && (is_partition(file) || add_subfolder(list->others, request, file->path));
+        else if (!has_manifest && may_have_records(file, request))
+            ok = ok && add_file(list->others, request, file->path);
+        else
+            add_name(&unread, shard_name(file));
+        free(file->path);
     }
     assert(kept > 0);
     list->count = kept;
-    say_names(request, false, "left out", &strays[false]);
-    say_names(request, true, "left out", &strays[true]);
-    return true;
+    say_names(request, "left out", &unread);
+    return ok;
 }
 
 /* The kind of table whose log chooses among all of this folder's files, or NULL.  Below a table's
@@ -359,7 +416,7 @@ static bool keep_current(struct shard_list *list, const struct input_request *re
     return ok;
 }
 
-static void warn_of_odd_names(const struct shard_list *list, const struct input_request *request)
+static void say_odd_names(const struct shard_list *list, const struct input_request *request)
 {
     struct name_sample odd = {.count = 0};
     size_t usual_count;
@@ -368,7 +425,7 @@ static void warn_of_odd_names(const struct shard_list *list, const struct input_
     for (size_t i = 0; usual_count > 1 && 2 * usual_count >= list->count && i < list->count; i++)
         if (!differ_only_in_numbers(usual, &list->shards[i]))
             add_name(&odd, shard_name(&list->shards[i]));
-    say_names(request, true, "despite their different names, the shards include", &odd);
+    say_names(request, "despite their different names, the shards include", &odd);
 }
 
 /* By how much the first number in which two names differ has grown. */
@@ -439,6 +496,19 @@ static void check_complete(const struct shard_list *list, const struct input_req
                   request->path, loss, suffixes[kind_of(list->shards) % SUFFIXES]);
 }
 
+static bool measure(struct shard_list *list, const struct input_request *request)
+{
+    list->len = 0;
+    for (struct shard *shard = list->shards; shard < list->shards + list->count; shard++) {
+        if (shard->opened.st_mode == 0 && stat(shard->path, &shard->opened) < 0)
+            return failure_set(request->failure, EXIT_USAGE, "%.400s: %s", shard->path,
+                               strerror(errno));
+        shard->start = list->len;
+        list->len += (uint64_t)shard->opened.st_size;
+    }
+    return true;
+}
+
 bool shard_list_open(struct shard_list *list, const struct input_request *request)
 {
     struct stat info;
@@ -453,37 +523,91 @@ bool shard_list_open(struct shard_list *list, const struct input_request *reques
         return false;
     sort_shards(list);
     const char *table = is_tree ? table_kind(list, request) : NULL;
-    if (is_tree && !table && !drop_strays(list, request))
+    if (is_tree && !table && !set_aside_others(list, request))
         return false;
     const char *reason =
         table || !list->is_folder ? table : folder_child_reason(list->shards, list->count);
     if (reason && !keep_current(list, request, reason))
         return false;
-    for (struct shard *shard = list->shards; shard < list->shards + list->count; shard++) {
-        if (shard->opened.st_mode == 0 && stat(shard->path, &shard->opened) < 0)
-            return failure_set(request->failure, EXIT_USAGE, "%.400s: %s", shard->path,
-                               strerror(errno));
-        shard->start = list->len;
-        list->len += (uint64_t)shard->opened.st_size;
-    }
+    if (!measure(list, request))
+        return false;
     if (!list->is_folder)
         return true;
     input_say(request, false, "%zu shard%s, from %s to %s", list->count,
               list->count == 1 ? "" : "s", shard_name(list->shards),
               shard_name(&list->shards[list->count - 1]));
     if (!table) {
-        warn_of_odd_names(list, request);
+        say_odd_names(list, request);
         check_complete(list, request, is_pattern);
     }
     return true;
 }
 
-void shard_list_close(struct shard_list *list)
+static void free_shards(struct shard_list *list)
 {
     for (size_t i = 0; i < list->count; i++)
         free(list->shards[i].path);
     free(list->shards);
+}
+
+static void forget_others(struct shard_list *list)
+{
+    if (list->others)
+        free_shards(list->others);
+    free(list->others);
+    list->others = NULL;
+}
+
+void shard_list_close(struct shard_list *list)
+{
+    forget_others(list);
+    free_shards(list);
     *list = (struct shard_list){.count = 0};
+}
+
+/* It may be a copy in a different format, an earlier export or a different split. */
+static void doubt_other(const struct shard *file, const struct input_request *request,
+                        const char *suffix)
+{
+    failure_doubt(request->failure,
+                  "%.300s: %s, but is %s; move it, or choose the files with a quoted pattern such "
+                  "as 'DIR/*%s'",
+                  file->path,
+                  file->verdict == SHARD_UNREADABLE ? "cannot be read and may have records"
+                                                    : "seems to have records too",
+                  file->is_in_subfolder ? "in a subfolder" : "not of the shards' kind", suffix);
+}
+
+bool shard_list_take_others(struct shard_list *list, const struct input_request *request)
+{
+    const size_t best = kind_of(list->shards);
+    struct name_sample added = {.count = 0}, unlike = {.count = 0};
+
+    for (size_t i = 0; i < list->others->count; i++) {
+        const struct shard *file = &list->others->shards[i];
+        const size_t kind = kind_of(file);
+        const bool is_beside =
+            !file->is_in_subfolder && kind < KINDS && kind % SUFFIXES == best % SUFFIXES;
+        /* Notes, settings and lists of ids are often no tables at all. */
+        const bool has_shard_name = kind == KINDS ? !describes_others(shard_name(file))
+                                                  : tier_of(kind) == 0 || kind == best;
+
+        if (file->verdict == SHARD_ALIKE && is_beside) {
+            if (!add_file(list, request, file->path))
+                return false;
+            add_name(&added, shard_name(file));
+        } else if (file->verdict == SHARD_UNLIKE ||
+                   (file->verdict == SHARD_UNREADABLE && !has_shard_name)) {
+            add_name(&unlike, file->is_in_subfolder ? file->path : shard_name(file));
+        } else {
+            doubt_other(file, request, suffixes[best % SUFFIXES]);
+        }
+    }
+    forget_others(list);
+    say_names(request, "found no such vectors in", &unlike);
+    say_names(request, "the shards also include", &added);
+    sort_shards(list);
+    return measure(list, request);
 }
 
 const struct shard *shard_list_at(const struct shard_list *list, uint64_t offset)

@@ -14,14 +14,19 @@
 struct shard_list {
     struct shard *shards; /* in natural order */
     size_t count, capacity;
-    uint64_t len;      /* of all files */
-    uint64_t log_hash; /* of what a table's log changes in the files' rows; 0: nothing */
-    bool is_folder;    /* or a pattern */
+    uint64_t len;              /* of all files */
+    uint64_t log_hash;         /* of what a table's log changes in the files' rows; 0: nothing */
+    bool is_folder;            /* or a pattern */
+    struct shard_list *others; /* a folder's files that may have records too; or NULL */
 };
 
 /* It names the files that it leaves out, and keeps none open. */
 bool shard_list_open(struct shard_list *list, const struct input_request *request);
 void shard_list_close(struct shard_list *list);
+
+/* Acts on the verdicts of the other files, and forgets them.  One with records becomes a shard if
+ * only its name set it apart, and otherwise is a doubt. */
+bool shard_list_take_others(struct shard_list *list, const struct input_request *request);
 
 /* The shard that has this byte of the concatenated files. */
 const struct shard *shard_list_at(const struct shard_list *list, uint64_t offset);

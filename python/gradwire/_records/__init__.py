@@ -9,6 +9,9 @@ The verbs for `nearest` and `matmul`:
     shards INPUT                 Stdin is a file with the paths that the coordinator found. The child overwrites it
                                  with a hash of 8 bytes and the paths that are current.
     read FORMAT OPTION...        Reads the files whose NUL-terminated paths are on stdin.
+    examine --width=N OPTION...  Stdin has a format, a space and a NUL-terminated path for each file. For each, it
+                                 answers `choice alike` if it may have vectors of that length, and otherwise
+                                 `choice unlike` or `choice unreadable`.
     choose_columns OPTION...     Reads a description from stdin. It answers with `choice` lines that together have the
                                  letter of each column, or with `choice lists` if the file needs `read`.
     pickled_ids OPTION...        Reads the ids of .npz files, of which stdin has the rows, a space and the path. It

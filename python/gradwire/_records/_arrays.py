@@ -102,8 +102,9 @@ class _ArrayFile(Source):
         if self.request.vectors in (None, "vector"):
             stored, self._arrays = self._arrays, _by_key(self._arrays)
             if self._arrays is not stored and len(stored) <= _FEW_ARRAYS and not self.request.vectors:
-                advice = f"if they are columns, add {self.request.vectors_flag} '#1:#{len(stored)}'"
-                self.warn(", ".join(stored), f"each of these {self.noun}s is taken as one record; {advice}")
+                flag = self.request.vectors_flag
+                advice = f"add {flag} vector for records, or {flag} '#1:#{len(stored)}' for columns"
+                self.doubt(", ".join(stored), f"these {self.noun}s could be records or columns; {advice}")
         columns = self._describe_arrays()
         has_matrix = any(column.kind is Kind.VECTORS for column in columns.values())
         for name, array in self._arrays.items():

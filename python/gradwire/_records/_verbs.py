@@ -15,6 +15,7 @@ _MODULE_OF = {
     "arrow": "_table_verbs",
     "predictions": "_table_verbs",
     "shards": "_folders",
+    "examine": "_other_files",
     "read": "_vector_verbs",
     "choose_columns": "_described_table",
     "pickled_ids": "_pickled_ids",

@@ -1,0 +1,99 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/matmul/records/other_files.h>
+
+#include <coordinator/matmul/records/record_child.h>
+
+#include <fnmatch.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* What a table has, in which the reader would have to choose the vectors. */
+struct table_survey {
+    bool is_done, has_lists;
+    size_t rows, number_columns;
+};
+
+/* A chooser that only looks, and then ends the reading. */
+/* NOLINTNEXTLINE(readability-non-const-parameter): the type is that of every chooser. */
+static int survey_table(void *arg, const char *description, size_t len, char *roles,
+                        struct nn_error *error)
+{
+    struct table_survey *survey = arg;
+    const char *field = description + strlen(description) + 1;
+
+    (void)roles;
+    (void)error;
+    survey->is_done = true;
+    survey->rows = strtoull(description + strcspn(description, " "), NULL, 10);
+    for (size_t idx = 0; field < description + len; idx++, field += strlen(field) + 1) {
+        if (idx % (survey->rows + 1) == 0)
+            survey->number_columns += strncmp(field, "numbers ", strlen("numbers ")) == 0;
+        else
+            survey->has_lists |= fnmatch("[[{][- 0-9]*[, ]*[0-9].[0-9]*", field, 0) == 0;
+    }
+    return NN_EFORMAT;
+}
+
+/* One record with many numbers is a file of settings or a map of ids, unless it has just a vector
+ * and perhaps an id. */
+static enum shard_verdict judge_table(const struct table_survey *survey, size_t width)
+{
+    const size_t numbers = survey->number_columns;
+
+    if (survey->has_lists)
+        return SHARD_DOUBTFUL;
+    return numbers >= width && (survey->rows > 1 || numbers <= width + 1) ? SHARD_ALIKE
+                                                                          : SHARD_UNLIKE;
+}
+
+/* A vector beside matrices has a value for each record, and integers beside floats are labels or
+ * tokens.  Longer vectors may be the records, which the shards then only describe. */
+static enum shard_verdict judge_array(const struct nn_npy_layout *array,
+                                      const struct nn_npy_layout *shards)
+{
+    const bool has_same_kind = (array->kind == 'f') == (shards->kind == 'f');
+    const bool has_same_width = array->cols == shards->cols;
+
+    if (array->rows == 0 || array->cols < shards->cols)
+        return SHARD_UNLIKE;
+    if (has_same_width && has_same_kind)
+        return array->rank >= shards->rank ? SHARD_ALIKE : SHARD_DOUBTFUL;
+    return array->rank > 1 && (has_same_width || array->kind == 'f') ? SHARD_DOUBTFUL
+                                                                     : SHARD_UNLIKE;
+}
+
+static void examine(struct shard *file, const struct input_request *request,
+                    const struct nn_npy_layout *shards)
+{
+    struct table_survey survey = {.is_done = false};
+    struct nn_column_chooser chooser = {.choose = survey_table, .arg = &survey};
+    struct nn_records_options options = request->options;
+    struct nn_error error = {.key = ""};
+    struct nn_records *records = NULL;
+    struct nn_records_info info = {.format = NN_RECORDS_TABLE};
+
+    options.vectors = options.id = NULL;
+    options.chooser = &chooser;
+    const int err = nn_records_open(&records, &info, file->path, &options, NULL, &error);
+    nn_records_free(records);
+    free(chooser.roles);
+    if (!err && info.format == NN_RECORDS_TABLE)
+        survey = (struct table_survey){true, false, info.layout.rows, info.layout.cols};
+    file->format = info.format;
+    if (survey.is_done)
+        file->verdict = judge_table(&survey, shards->cols);
+    else if (!err)
+        file->verdict = judge_array(&info.layout, shards);
+    else
+        file->verdict = err == NN_EMISSING ? SHARD_NEEDS_PYTHON : SHARD_UNREADABLE;
+}
+
+bool other_files_examine(struct shard_list *list, const struct input_request *request,
+                         const struct nn_npy_layout *layout)
+{
+    struct shard_list *others = list->others;
+
+    for (size_t i = 0; i < others->count; i++)
+        examine(&others->shards[i], request, layout);
+    return record_child_examine(request, others, layout->cols);
+}
