@@ -2,6 +2,7 @@
 #include <train/local_steps.h>
 
 #include <train/backends/backends.h>
+#include <train/optimizers.h>
 #include <train/round_rule.h>
 
 #include <assert.h>
@@ -18,7 +19,9 @@ static struct series_step plan_step(const struct local_steps *steps,
                                .number = steps->age + ahead + 1};
 
     step.proximal = (float)(steps->proximal * step.batch.count);
-    step.optim.lr = nn_optim_rate(configured, step.step + 1);
+    if (steps->sharers > 0)
+        optimizer_share_batch(&step.optim, steps->sharers);
+    step.optim.lr = nn_optim_rate(&step.optim, step.step + 1);
     step.optim.rate = NN_RATE_CONSTANT;
     step.optim.warmup = 0;
     if (steps->mode)

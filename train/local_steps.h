@@ -25,6 +25,7 @@ struct local_steps {
     struct schedule_work work;
     /* Step i has the optimizer of the run's batch work.first + i * batches / per_steps. */
     uint64_t batches, per_steps;
+    uint32_t sharers;        /* workers for which optimizer_share_batch adapts it; 0: it does not */
     const struct mode *mode; /* whose rule adapts that optimizer; NULL: none does */
 
     const float *anchor;

@@ -2,6 +2,7 @@
 #include <train/optimizers.h>
 
 #include <assert.h>
+#include <math.h>
 
 static_assert((int)BODY_OPTIMIZER_MAX == (int)NN_RMSPROP, "numbers on the wire are those of nn");
 static_assert((int)BODY_RATE_MAX == (int)NN_RATE_STEP, "likewise");
@@ -36,6 +37,13 @@ struct nn_optim optimizer_outer(const struct strategy_settings *settings, double
 bool optimizer_is_normalized(const struct nn_optim *optim)
 {
     return optim->kind == NN_ADAM || optim->kind == NN_ADAMW || optim->kind == NN_RMSPROP;
+}
+
+void optimizer_share_batch(struct nn_optim *optim, uint32_t workers)
+{
+    optim->lr *= sqrt(workers);
+    if (optim->kind == NN_ADAMW) /* whose decay is multiplied by the rate */
+        optim->weight_decay /= sqrt(workers);
 }
 
 uint32_t optimizer_workers_warmup(uint64_t steps)

@@ -18,6 +18,11 @@ struct nn_optim optimizer_outer(const struct strategy_settings *settings, double
  * square root of the batch size. */
 bool optimizer_is_normalized(const struct nn_optim *optim);
 
+/* Adapts such an optimizer for workers that each take a part of the batch.  Their gradients are
+ * noisier, and it divides by that noise, so their mean would otherwise move sqrt(workers) times
+ * less than `sync` does. */
+void optimizer_share_batch(struct nn_optim *optim, uint32_t workers);
+
 /* The steps of warm-up that several workers need with such an optimizer, in a run of `steps`.  Its
  * first steps have their full size, and each worker takes them before it sees those of the others.
  * Without a warm-up the weights overshoot, and the model stays worse for the whole run. */

@@ -6,18 +6,11 @@
  * The arithmetic with which parameter servers allow for stale gradients.  A replay repeats it, so a
  * change to any of its results needs a new enum server_rule.
  *
- * With W workers, the servers change the optimizer as follows:
+ * The servers use the configured optimizer.  With W workers:
  *
- * - Momentum and Nesterov: 1 - momentum, the gradient and the weight decay are divided by 2W - 1.
- *   The rate is multiplied by (2W - 1) / W^2.
- * - Adam and AdamW: 1 - beta1 is divided by W, but the bias correction keeps the configured beta1.
- *   beta2 is at least the new beta1.  The rate is divided by sqrt(W).
- * - RMSProp: the rate is divided by the square root of the staleness.
- * - Plain SGD, or a momentum of 0: the rate is divided by the staleness.
- *
- * In the first two cases, a gradient whose staleness is above 2W is multiplied by 2W / staleness.
- * In those cases a worker also gets weights that are extrapolated along the momentum, by one step
- * for each gradient in flight, plus W - 1.
+ * - A gradient whose staleness is above 2W is multiplied by 2W / staleness.
+ * - If the optimizer has momentum, a worker gets weights that are extrapolated along it, by one
+ * step for each gradient in flight, plus W - 1.
  */
 
 #include <cluster/collective/encoding.h>
@@ -37,9 +30,11 @@ struct stale_update {
     double gradient_factor;
 };
 
-/* How step `step`, counted from 1, applies a gradient whose weights are `staleness` steps old. */
-struct stale_update staleness_update(const struct served_model *served, uint64_t step,
-                                     uint32_t staleness);
+/* The most workers with which this optimizer learns as well as it does with `sync`: at least 1. */
+uint32_t staleness_workers_max(const struct nn_optim *optim);
+
+/* How a step applies a gradient whose weights are `staleness` steps old. */
+struct stale_update staleness_update(const struct served_model *served, uint32_t staleness);
 
 /* Writes the range.count weights for a worker that starts after `steps` steps, while `in_flight`
  * other gradients have yet to be applied. */

@@ -17,7 +17,7 @@
 enum { CONFIG_PATH_MAX = 1024, CONFIG_NAME_MAX = 64, CONFIG_TEXT_MAX = 256, CONFIG_WHY_MAX = 1280 };
 
 /* The format of a run directory and of a saved model.  A file that a user wrote needs no number. */
-enum { CONFIG_FORMAT = 3 };
+enum { CONFIG_FORMAT = 4 };
 #define CONFIG_FORMAT_KEY "format"
 #define CONFIG_NEWER_FORMAT                                                                        \
     "has format %u, and this release reads up to %u; use a newer release of Gradwire"
@@ -183,7 +183,7 @@ struct config_open {
     bool levels; /* data.image.black and white */
     bool background;
     bool drop_last; /* only in a model with batch_norm */
-    bool warmup;    /* only with several workers of Adam or RMSProp */
+    bool warmup;    /* only with several local workers of Adam */
 
     /* These have fixed defaults, but a checkpoint needs the values of its own run. */
     bool words, csv_check, layout, errors_missing;

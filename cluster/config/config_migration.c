@@ -9,6 +9,7 @@
 
 #include <cluster/config/encoding_migration.h>
 
+#include <math.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -150,6 +151,50 @@ static int rename_fast_math(const struct config_reading *r, json_t *root)
     return config_apply_set(r, root, "model.math=\"fast\"");
 }
 
+static bool is_one_of(const json_t *root, const char *key, const char *choices)
+{
+    const char *value = json_string_value(config_lookup(root, key));
+
+    return value && config_choice(choices, value) >= 0;
+}
+
+/* It does not raise a value above 1.  One that is no number stays, and is refused later. */
+static int scale_number(const struct config_reading *r, json_t *root, const char *key,
+                        double unstated, double factor)
+{
+    const json_t *value = config_lookup(root, key);
+    char text[2 * CONFIG_KEY_MAX];
+
+    if (value && !json_is_number(value))
+        return 0;
+    const double number = value ? json_number_value(value) : unstated;
+
+    snprintf(text, sizeof text, "%s=%.17g", key, fmin(number * factor, fmax(number, 1)));
+    return config_apply_set(r, root, text);
+}
+
+/* Up to format 3, the workers of `local` restarted their momentum, and did not adapt their rate
+ * with optimizer_share_batch.  The inverse of that function keeps the steps of such a run as they
+ * were. */
+static int keep_local_steps(const struct config_reading *r, json_t *root)
+{
+    const double usual_rate = 0.001, usual_decay = 0.01, usual_workers = 4;
+    const json_t *workers = config_lookup(root, "train.workers");
+    const bool has_usual_workers = !workers && !is_one_of(root, "train.codec", "auto");
+    const double factor = sqrt(has_usual_workers ? usual_workers : json_number_value(workers));
+
+    if (!is_one_of(root, "train.strategy", "local"))
+        return 0;
+    if (!is_one_of(root, "train.optimizer.name", "adam adamw rmsprop"))
+        return state_if_missing(r, root, "train.inner_state", "\"reset\"");
+    if (!(factor > 1) || is_one_of(root, "train.inner_state", "reset"))
+        return 0;
+    if (is_one_of(root, "train.optimizer.name", "adamw") &&
+        scale_number(r, root, "train.optimizer.weight_decay", usual_decay, factor) < 0)
+        return -1;
+    return scale_number(r, root, "train.optimizer.lr", usual_rate, 1 / factor);
+}
+
 int config_migration_upgrade(const struct config_reading *r, json_t *root, uint32_t format)
 {
     if (format <= 1 && upgrade_from_1(r, root) < 0)
@@ -162,5 +207,5 @@ int config_migration_upgrade(const struct config_reading *r, json_t *root, uint3
         if (applies(row, root, format) && state_if_missing(r, root, row->key, row->value) < 0)
             return -1;
     }
-    return 0;
+    return format <= 3 ? keep_local_steps(r, root) : 0;
 }

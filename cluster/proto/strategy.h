@@ -113,7 +113,7 @@ size_t strategy_saved_floats(const struct strategy_settings *settings, size_t pa
 
 /* How parameter servers allow for stale gradients; see train/staleness.h.  There is one rule.  It
  * is logged, so that a replay can tell whether a step used it. */
-enum server_rule { SERVER_RULE_LOOKAHEAD = 2, SERVER_RULES };
+enum server_rule { SERVER_RULE_LOOKAHEAD = 3, SERVER_RULES };
 
 /* How the workers of `auto` take their local steps and merge them; see train/round_rule.h. */
 enum round_rule {

@@ -67,7 +67,8 @@ static void read_note(struct json_reader *json, struct step_note *note)
         mode->codec++;
     mode->workers = read_optional(json, "workers", UINT16_MAX, 0);
     mode->servers = read_optional(json, "servers", UINT16_MAX, 0);
-    mode->rule = read_optional(json, "rule", mode->servers ? SERVER_RULES - 1 : ROUND_RULES - 1, 0);
+    static_assert((int)SERVER_RULES == (int)ROUND_RULES, "one limit serves for both");
+    mode->rule = read_optional(json, "rule", ROUND_RULES - 1, 0);
     mode->period = read_optional(json, "sync_every", UINT16_MAX, 1);
     mode->batch_scale = (uint8_t)read_optional(json, "batch_scale", UINT8_MAX, 1);
     note->worker = read_optional(json, "worker", UINT16_MAX, 0);

@@ -50,12 +50,13 @@ bool run_migration_check(const char *dir, char *why, size_t cap)
 }
 
 /* Logged rules.  Servers logged none up to 0.4.0, and rounds none up to 0.5.0. */
-enum { SERVER_RULE_UP_TO_0_8 = 1, LIMITED_RATE_WITHOUT_WARMUP = 2 };
+enum { LIMITED_RATE_WITHOUT_WARMUP = 2 };
 
 /* NULL: today's code takes such a step as it was taken.  Each deleted rule differs from what
  * remains only for some optimizers. */
-static const char *deleted_rule(const struct mode *mode, const struct config_train *train)
+static const char *deleted_rule(const struct step_note *note, const struct config_train *train)
 {
+    const struct mode *mode = &note->mode;
     const char *optimizer = train->optimizer;
     const bool is_adam = config_choice("adam adamw", optimizer) >= 0;
     const bool has_velocity =
@@ -63,14 +64,13 @@ static const char *deleted_rule(const struct mode *mode, const struct config_tra
 
     if (mode->workers < 2)
         return NULL;
-    if (mode->servers > 0 && mode->rule == SERVER_RULE_UP_TO_0_8 && is_adam)
-        return "the rule for stale gradients of the releases 0.5.0 to 0.8.0";
+    if (mode->servers > 0 && mode->rule != SERVER_RULE_LOOKAHEAD &&
+        (is_adam || has_velocity || note->staleness > 1))
+        return "a rule for stale gradients of the releases up to 0.9.0";
     if (mode->servers == 0 && mode->rule == LIMITED_RATE_WITHOUT_WARMUP)
         return "the rule for the rounds after a switch to auto of the releases up to 0.8.0";
     if (mode->rule != 0)
         return NULL;
-    if (mode->servers > 0 && (is_adam || has_velocity))
-        return "the rule for stale gradients of the releases up to 0.4.0";
     if (config_strategy(train).kind == STRATEGY_AUTO &&
         (is_adam || strcmp(optimizer, "rmsprop") == 0))
         return "the rule for the rounds of auto of the releases up to 0.5.0";
@@ -81,7 +81,7 @@ bool run_migration_can_replay(const struct replay *replay, const struct config_t
                               const char *dir, char *why, size_t cap)
 {
     for (uint64_t step = 0; step < replay->count; step++) {
-        const char *rule = deleted_rule(&replay->steps[step].note.mode, train);
+        const char *rule = deleted_rule(&replay->steps[step].note, train);
 
         if (!rule)
             continue;

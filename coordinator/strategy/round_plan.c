@@ -11,6 +11,11 @@
 static const double rounds_per_worker = 4, decaying_rounds_per_worker = 8,
                     batch_norm_rounds_per_worker = 20;
 
+/* For each worker, SGD needs this product of its rate and its steps.  From a rate on at which noise
+ * limits it, the lower noise of the mean makes up for most of the missing steps. */
+static const double sgd_distance_per_worker = 400, noisy_distance_per_worker = 100,
+                    noisy_sgd_rate = 0.5;
+
 /* Where those allow it, a round computes for this many times the duration of these. */
 static const double per_exchange = 2, per_merge = 20, per_newcomer_wait = 4;
 
@@ -95,12 +100,24 @@ static double longest_period(const struct strategy_context *context, double roun
                 STRATEGY_PERIOD_MAX);
 }
 
+/* More workers take fewer steps, and make up for that with a higher rate.  A limited rate rules
+ * that out, and SGD regains little of it. */
+static uint32_t workers_for_rate(const struct learning *learning)
+{
+    if (learning->rate_cut > 0)
+        return learning_workers_max(learning);
+    if (learning->sgd_rate <= 0)
+        return STRATEGY_WORKERS_MAX;
+    const double distance = learning->sgd_rate * learning->full_rate_steps;
+    const double per_worker =
+        learning->sgd_rate < noisy_sgd_rate ? sgd_distance_per_worker : noisy_distance_per_worker;
+
+    return (uint32_t)fmin(distance / per_worker, STRATEGY_WORKERS_MAX);
+}
+
 uint32_t round_plan_workers_max(const struct strategy_context *context)
 {
-    /* More workers make up for their fewer steps with a higher rate, which a limited one rules out.
-     */
-    const uint32_t most = context->learning.rate_cut > 0 ? learning_workers_max(&context->learning)
-                                                         : STRATEGY_WORKERS_MAX;
+    const uint32_t most = workers_for_rate(&context->learning);
     uint32_t workers = 2;
 
     for (; workers <= most; workers++) {

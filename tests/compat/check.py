@@ -18,6 +18,8 @@ from workspace import FIXTURES, Workspace
 
 # The changelog gives the upgrade step for each of these.
 CHANGED_DEFAULTS = {"Elastic.__init__.mode": "=None", "Model.__init__.math": "=None"}
+# Its parameter servers had a rule that no longer exists. The case checks the refusal instead.
+DROPPED = {"replay.switch"}
 
 
 def changed_default(where, new):
@@ -41,7 +43,7 @@ def differs_by_rounding(where: str, old: object, new: object) -> bool:
 def differences(where, old, new):
     """Objects may gain keys, and parameters a default; everything else must be equal."""
     if isinstance(old, dict) and isinstance(new, dict):
-        for key in old:
+        for key in (key for key in old if f"{where}.{key}" not in DROPPED):
             yield from differences(f"{where}.{key}", old[key], new.get(key, "<missing>"))
     elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
         for index, item in enumerate(old):

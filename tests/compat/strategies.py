@@ -74,7 +74,7 @@ STOPPED_SERVERS = {
     "switch": "plain strategy=switch switch.window=4 switch.threshold=1 optimizer.name=nesterov optimizer.lr=0.01",
 }
 # Their optimizers made them depend on a rule that no longer exists.
-NOT_REPLAYABLE = ("auto_adam", "ssp_int8", "async_topk")
+NOT_REPLAYABLE = ("auto_adam", "ssp_int8", "async_topk", "switch")
 SITES = ("east", "north", "south")
 FEDERATED = {
     "fedavg": "federated epochs=3 federated.aggregation=plain",
@@ -178,7 +178,7 @@ def resume_servers(work):
         work.run(f"resume {run} {options}")
         after = work.text(f"{run}/run.jsonl")
         assert after.startswith(before), name
-        assert 0 < before.count('"staleness":3') < after.count('"staleness":3'), name
+        assert '"staleness":3' in before and '"rule":3' in after, name
         seen[name] = trained(work, run)
         assert seen[name]["test_loss"] < math.log(3), f"{name} does no better than a guess among its three classes"
         assert_replay_is_refused(work, run)

@@ -142,7 +142,7 @@ static const struct {
                .servers = 2,
                .batch_scale = 1,
                .period = 1,
-               .rule = SERVER_RULE_LOOKAHEAD},
+               .rule = 2},
       .continues = true}},
 };
 

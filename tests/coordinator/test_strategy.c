@@ -4,6 +4,7 @@
 
 #include <coordinator/strategy/auto.h>
 #include <coordinator/strategy/auto_quality.h>
+#include <train/staleness.h>
 
 static const double ms = 1e6;
 
@@ -15,6 +16,7 @@ static struct strategy_context two_nodes(struct strategy_settings settings)
         .schedule = {.samples = 32000, .batch = 64, .leaf = 32, .epochs = 1},
         .parameters = 100000,
         .sample_flops = 6e5,
+        .learning.stale_workers_max = STRATEGY_SERVED_MAX,
         .now = {.nodes = 2, .workers = 2, .alone_ns = 20 * ms, .shared_ns = 10 * ms, .rtt_ns = ms}};
 }
 
@@ -101,6 +103,55 @@ START_TEST(servers__use_more_than_four_workers_only_in_a_long_run)
         ck_assert(mode_fits(&next.mode, &context.settings));
         ck_assert_uint_eq(next.mode.workers, cases[i].workers);
         ck_assert((strstr(next.reason, "too few steps") != NULL) == cases[i].is_limited);
+    }
+}
+END_TEST
+
+START_TEST(servers__use_no_more_workers_than_the_rate_allows)
+{
+    static const struct {
+        struct nn_optim optim;
+        uint16_t workers;
+    } cases[] = {{{.kind = NN_ADAM, .lr = 0.001}, 4},
+                 {{.kind = NN_ADAMW, .lr = 0.005}, 1},
+                 {{.kind = NN_ADAM, .lr = 0.0001}, 13},
+                 {{.kind = NN_RMSPROP, .lr = 0.001}, 2},
+                 {{.kind = NN_SGD, .lr = 0.1}, 1},
+                 {{.kind = NN_SGD, .lr = 0.001}, 2},
+                 {{.kind = NN_MOMENTUM, .lr = 0.1, .momentum = 0.9}, 1},
+                 {{.kind = NN_NESTEROV, .lr = 0.01, .momentum = 0.9}, 2},
+                 {{.kind = NN_MOMENTUM, .lr = 0.01, .momentum = 0.99}, 1},
+                 {{.kind = NN_MOMENTUM, .lr = 1e-5, .momentum = 0.9}, 4}};
+
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct strategy_context context = two_nodes(
+            (struct strategy_settings){.kind = STRATEGY_ASYNC, .servers = 2, .workers = 16});
+
+        context.learning.full_rate_steps = 1e5;
+        context.learning.stale_workers_max = staleness_workers_max(&cases[i].optim);
+        const struct decision next = after(&strategy_async, &context, (struct observation){0});
+
+        ck_assert(mode_fits(&next.mode, &context.settings));
+        ck_assert_uint_eq(next.mode.workers, cases[i].workers);
+        ck_assert_ptr_nonnull(strstr(next.reason, "learning rate"));
+    }
+}
+END_TEST
+
+START_TEST(auto__needs_a_long_run_for_rounds_of_sgd)
+{
+    static const struct {
+        double sgd_rate, steps;
+        uint32_t workers;
+    } cases[] = {{0.1, 2500, 1}, {0.1, 12500, 3}, {1, 100, 1}, {1, 450, 4}};
+
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct strategy_context context =
+            two_nodes((struct strategy_settings){.kind = STRATEGY_AUTO});
+
+        context.learning.sgd_rate = cases[i].sgd_rate;
+        context.learning.full_rate_steps = cases[i].steps;
+        ck_assert_uint_eq(round_plan_workers_max(&context), cases[i].workers);
     }
 }
 END_TEST
@@ -354,6 +405,8 @@ int main(void)
 
     tcase_add_test(tcase, switch__returns_when_the_loss_rises_by_a_tenth);
     tcase_add_test(tcase, switch__does_not_take_a_busy_cpu_for_a_bad_link);
+    tcase_add_test(tcase, auto__needs_a_long_run_for_rounds_of_sgd);
+    tcase_add_test(tcase, servers__use_no_more_workers_than_the_rate_allows);
     tcase_add_test(tcase, servers__use_more_than_four_workers_only_in_a_long_run);
     tcase_add_test(tcase, codec__compresses_more_as_the_link_slows_and_never_less);
     tcase_add_test(tcase, codec__topk_is_not_chosen_against_latency);

@@ -93,7 +93,7 @@ def strategies() -> None:
 
 def replays() -> None:
     """These strategies depend on timing, so the CPU repeats the recorded run."""
-    for train in ({"strategy": "ssp", "workers": 2, "staleness": 1}, {"strategy": "auto"}):
+    for train in ({"strategy": "ssp", "workers": 2, "staleness": 1, "optimizer": ADAM}, {"strategy": "auto"}):
         with small(**train) as place:
             run, port = listen(place, "device", 2, *ALL_NODES)
             nodes = [place.node(port, *GPU), place.node(port, *CPU)]

@@ -145,7 +145,7 @@ def divergence():
         check_recovered(place, "auto", "before training")
 
         # This run stands for one that was killed just after it had logged its divergence.
-        calm = ("--set", "train.optimizer.lr=0.01")
+        calm = ("--set", "train.optimizer.lr=0.08")
         finish(start_rounds(place, *TRAIN, "killed", *ALONE, *calm))
         check(most_workers(place, "killed") > 1, place.events("killed"))
         interrupt_at(place, "killed", 95)

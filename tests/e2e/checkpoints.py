@@ -66,7 +66,7 @@ def check_whole(place, out, reference):
 def b11_resume_other_n():
     """Stopped in mid-epoch with one number of nodes, resumed with another."""
     momentum = {"name": "momentum", "lr": 0.1}
-    rounds = {"strategy": "local", "workers": 3, "sync_every": 1, "outer": {"momentum": 0.5}}
+    rounds = {"strategy": "local", "workers": 3, "sync_every": 1, "inner_state": "reset", "outer": {"momentum": 0.5}}
     for nodes, keys in (((2, 0, 3), {"optimizer": ADAM}),
                         ((0, 2), {"optimizer": momentum, **rounds})):
         with Place(epochs=60, **keys) as place:

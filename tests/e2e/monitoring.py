@@ -198,7 +198,7 @@ def saved_runs():
 
 
 def top():
-    with Place(epochs=ENDLESS, strategy="async", workers=2) as place:
+    with Place(epochs=ENDLESS, strategy="async", workers=2, optimizer={"name": "adam"}) as place:
         def tmux(*words):
             return subprocess.run(["tmux", "-S", "tmux.sock", *words], cwd=place.path, capture_output=True,
                                   text=True, check=True).stdout

@@ -40,7 +40,7 @@ def gradients():
 
 
 def rounds():
-    check_settings(strategy="local", workers=2, sync_every=1, codec="f32")
+    check_settings(strategy="local", workers=2, sync_every=1, inner_state="reset", codec="f32")
 
 
 def bad_setting():

@@ -39,7 +39,8 @@ def from_nodes_sync():
 
 
 def from_nodes_local():
-    with Place(epochs=20, strategy="local", workers=3, sync_every=2, outer={"momentum": 0.5}) as place:
+    with Place(epochs=20, strategy="local", workers=3, sync_every=2, inner_state="reset",
+               outer={"momentum": 0.5}) as place:
         kill_and_resume(place)
 
 

@@ -2,7 +2,6 @@
 # SPDX-License-Identifier: MIT
 """A `train` command that is typed again, and the commands that messages print, which run in a shell here."""
 
-import json
 import os
 import re
 import shlex
@@ -271,16 +270,11 @@ def launch_again():
 
 
 def stale_gradient_warning():
-    kept = {"schedule": "step", "step_epochs": 3, "step_factor": 0.5, "warmup": 2, "weight_decay": 0.001, "clip": 5}
-    optimizers = {"ssp": {"name": "sgd"}, "async": {"name": "momentum"}, "switch": {"name": "rmsprop"}}
-    for strategy, optimizer in optimizers.items():
-        with small_place(epochs=1, strategy=strategy, optimizer={"lr": 0.01, **optimizer, **kept}) as place:
-            option = printed(complete(place, *LOCAL), "below sync.* a new run with")
-            assert "below sync" not in finish(shell(place, extended(LOCAL, f"--out cured {option}")))[1]
-            used = json.loads((place.path / "cured/config.json").read_text())["train"]["optimizer"]
-            assert used.items() >= {"name": "adam", "lr": 0.001, **kept}.items(), used
-            for setting in ("train.workers=1", "train.strategy=sync"):
-                assert "below sync" not in complete(place, *LOCAL, "--set", setting)
+    """Instead of a warning, a rate that is too high for stale gradients gets one worker, and the log says why."""
+    with small_place(epochs=1, strategy="async", workers=4, optimizer={"name": "sgd"}) as place:
+        assert "warning" not in place.train("run", "--standalone", 0)[1]
+        assert {step["workers"] for step in place.steps("run")} == {1}
+        assert "learning rate would lose accuracy with more workers" in place.events("run")
 
 
 if __name__ == "__main__":

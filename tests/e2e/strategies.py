@@ -11,6 +11,7 @@ from auto_quality import start as start_assumed_cluster
 from checkpoints import ADAM, check_whole, checkpoints, resume, stop
 from gradwire import ALL_NODES, Place, check, finish, main, node_rows, one_line, steps_done
 
+ADAM_FOR_FOUR = ADAM | {"lr": 0.001}  # With a higher rate, parameter servers have fewer workers.
 DILOCO = {"strategy": "local", "workers": 3, "sync_every": 2, "inner_state": "keep", "overlap": True,
           "codec": "int8", "outer": {"lr": 0.7, "momentum": 0.5, "nesterov": True}}
 
@@ -80,7 +81,7 @@ def one_worker_is_sync():
 
 def stale_gradients():
     """Least squares, whose minimum sync finds.  In one process, the order of the gradients is fixed."""
-    for name, rate in (("momentum", 0.05), ("nesterov", 0.05), ("adam", 0.005)):
+    for name, rate in (("momentum", 0.01), ("nesterov", 0.002), ("adam", 0.002)):
         with Place(epochs=20, batch=8, optimizer={"name": name, "lr": rate}) as place:
             place.config["model"] |= {"layers": [{"dense": 5}], "loss": "mse"}
             place.write()
@@ -89,6 +90,7 @@ def stale_gradients():
             for out, keys in (("few", ("strategy=ssp", "workers=3", "staleness=0")),
                               ("many", ("strategy=async", "workers=6"))):
                 place.train(out, "--standalone", 0, "--threads", 1, *sets(*keys))
+                check(max(step["staleness"] for step in place.steps(out)) > 0, f"{name}, {keys}: one worker")
                 loss = place.summary(out)["test_loss"]
                 check(loss < 1.5 * wanted, f"{name}, {keys}: the loss is {loss}, and {wanted} with sync")
 
@@ -147,7 +149,7 @@ def strategies_keep_the_accuracy():
 
 
 def server_dies():
-    with Place(epochs=12, batch=16, optimizer=ADAM, strategy="ssp", staleness=1, servers=2) as place:
+    with Place(epochs=12, batch=16, optimizer=ADAM_FOR_FOUR, strategy="ssp", staleness=1, servers=2) as place:
         run = start(place, "run", 50)
         kill(place, "run", re.findall(r" server node=(\w+) ", place.events("run"))[-1])
         finish(run)
@@ -161,7 +163,7 @@ def stop_resume_replay():
     for keys in ({"strategy": "async", "codec": "topk", "topk": 0.1, "workers": 4}, {**DILOCO, "sync_every": "auto"},
                  {"strategy": "switch", "switch": {"window": 5, "threshold": 1}},
                  {"strategy": "auto"}, {"codec": "auto"}):
-        with Place(epochs=10, batch=32, optimizer=ADAM, **keys) as place:
+        with Place(epochs=10, batch=32, optimizer=ADAM_FOR_FOUR, **keys) as place:
             stop(start(place, "run", 25))
             place.train("part", "--standalone", 0, "--replay", "run", expect=4)
             check(place.hash("part") == place.hash("run"), f"{keys}: the replay ends elsewhere")

@@ -79,7 +79,7 @@ def stops_rightly(place, out, patience):
 def b03_stops_early():
     """No better for so many epochs: done, after the same step and with the same best weights."""
     stop = {"metric": "test_accuracy", "patience": 4}
-    rounds = {"strategy": "local", "workers": 3, "sync_every": 2}
+    rounds = {"strategy": "local", "workers": 3, "sync_every": 2, "inner_state": "reset"}
     optimizer = {"name": "nesterov", "lr": 0.02, "clip": 1, "schedule": "cosine", "warmup": 15}
     for keys in ({}, {**rounds, "optimizer": optimizer}):
         with Place(epochs=200, stop=stop, **keys) as place:
@@ -121,7 +121,7 @@ def b07_averaging():
     """Rounds of virtual workers: the same curve for any nodes and loss, with one killed; a round is
     a line."""
     with Place(train=2011, epochs=12, batch=61, strategy="local", sync_every=4, workers=5,
-               outer={"momentum": 0.3}) as place:
+               inner_state="reset", outer={"momentum": 0.3}) as place:
         place.train("n0", "--standalone", 0)
         place.train("n2", "--standalone", 2, "--impair", "loss=10%,seed=2")
         place.train("n6", "--standalone", 6)

@@ -72,8 +72,9 @@ def same_weights_on_nodes():
 def servers_and_federated():
     place, start = tuned_place()
     with place:
-        place.train("ssp", "--standalone", 2, *ALL_NODES, *sets("strategy=ssp"))
-        place.train("ssp-replay", "--standalone", 0, "--replay", "ssp", *sets("strategy=ssp"))
+        servers = sets("strategy=ssp", "optimizer.lr=0.002")  # A higher rate allows fewer workers.
+        place.train("ssp", "--standalone", 2, *ALL_NODES, *servers)
+        place.train("ssp-replay", "--standalone", 0, "--replay", "ssp", *servers)
         check_whole(place, "ssp-replay", "ssp")
         place.config["train"]["strategy"] = "auto"
         place.write()

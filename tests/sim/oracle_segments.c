@@ -95,6 +95,8 @@ static double local_steps(struct oracle_segments *o, struct oracle_worker *w, ui
     double loss = 0;
 
     optim.lr *= sqrt((double)scale);
+    if (keeps && optim.kind == NN_ADAM)
+        optim.lr *= sqrt(o->mode.workers);
     if (!keeps)
         memset(w->inner, 0, 2 * o->count * sizeof *w->inner);
     if (has_residual(o))
@@ -217,33 +219,13 @@ static double bias(double beta, uint64_t steps)
     return 1 - power;
 }
 
-/* The rules of train/staleness.h, for the optimizers of the problems. */
-static struct nn_optim served_optim(const struct oracle_segments *o, uint64_t step)
-{
-    const struct nn_optim *configured = &o->problem->coord.optim;
-    const double workers = o->mode.workers;
-    struct nn_optim optim = *configured;
-
-    assert(o->mode.rule == SERVER_RULE_LOOKAHEAD);
-    if (optim.kind == NN_ADAM) {
-        optim.beta1 = 1 - (1 - optim.beta1) / workers;
-        optim.lr *= bias(optim.beta1, step) / bias(configured->beta1, step);
-        optim.lr /= sqrt(workers);
-    } else {
-        assert(optim.kind == NN_MOMENTUM);
-        optim.momentum = 1 - (1 - optim.momentum) / (2 * workers - 1);
-        optim.lr *= (2 * workers - 1) / (workers * workers);
-    }
-    return optim;
-}
-
 /* How far weight i would fall if the last of `steps` steps were repeated `horizon` times. */
 static float extrapolation(const struct oracle_segments *o, size_t i, uint64_t steps,
                            double horizon)
 {
     if (steps == 0)
         return 0;
-    const struct nn_optim optim = served_optim(o, steps);
+    const struct nn_optim optim = o->problem->coord.optim;
     const double rate = horizon * nn_optim_rate(&optim, steps);
 
     if (optim.kind == NN_MOMENTUM)
@@ -285,7 +267,7 @@ static void serve(struct oracle_segments *o, uint64_t first, uint64_t end)
     for (uint64_t step = first; step < end; step++) {
         const struct step_note *note = &o->problem->notes[step];
         struct oracle_worker *w = &o->workers[note->worker];
-        const struct nn_optim optim = served_optim(o, step + 1);
+        const struct nn_optim optim = o->problem->coord.optim;
 
         for (uint32_t i = 0; i < o->mode.workers && next < end; i++) {
             bool may_start = !jobs[i].busy;
@@ -299,6 +281,7 @@ static void serve(struct oracle_segments *o, uint64_t first, uint64_t end)
             jobs[i].batch = next++;
             jobs[i].read_at = step;
         }
+        assert(o->mode.rule == SERVER_RULE_LOOKAHEAD);
         assert(jobs[note->worker].busy);
         assert(note->staleness == step - jobs[note->worker].read_at);
         assert(run->strategy.kind == STRATEGY_ASYNC ||
@@ -306,13 +289,12 @@ static void serve(struct oracle_segments *o, uint64_t first, uint64_t end)
         const struct slice batch = schedule_step(&run->schedule, jobs[note->worker].batch).slice;
         const double usual_max = 2.0 * o->mode.workers;
         const double weight = note->staleness > usual_max ? usual_max / note->staleness : 1;
-        const struct nn_update update = {
-            .step = step + 1,
-            .samples = batch.count,
-            .clip = optim.kind == NN_ADAM ? weight : weight / (2 * o->mode.workers - 1),
-            .weights = o->weights,
-            .grad_sum = w->update,
-            .state = o->state};
+        const struct nn_update update = {.step = step + 1,
+                                         .samples = batch.count,
+                                         .clip = weight,
+                                         .weights = o->weights,
+                                         .grad_sum = w->update,
+                                         .state = o->state};
 
         o->problem->losses[step] =
             o->gradient(o->context, w->weights, jobs[note->worker].batch, batch, w->update) /

@@ -309,6 +309,7 @@ static void set_strategy(struct problem *problem, const struct strategy_settings
     coord->strategy = *settings;
     coord->switching = (struct switch_config){.window = 8, .threshold = 0.3};
     coord->rate_scales = problem->local.kind == NN_ADAM;
+    coord->learning.stale_workers_max = STRATEGY_SERVED_MAX;
     coord->inner_vectors = nn_optim_vectors(&problem->local);
     if (coord->schedule.workers > 0 || settings->kind == STRATEGY_LOCAL) {
         coord->optim = (struct nn_optim){.kind = settings->nesterov ? NN_NESTEROV : NN_MOMENTUM,

@@ -238,7 +238,7 @@ static void apply(struct segment *segment, uint32_t worker)
     const struct mail_header header = mail_header_of(mailbox_peek(&self->mailbox, key));
     const uint32_t staleness = self->applied - done->version;
     const uint64_t step = segment->config->step + self->applied + 1;
-    struct stale_update stale = staleness_update(&self->served, step, staleness);
+    struct stale_update stale = staleness_update(&self->served, staleness);
     const struct nn_update update = {
         .step = step,
         .samples = segment_slice(segment->config, done->batch, done->batch + 1).count,
