@@ -471,7 +471,7 @@ class Failures(Case):
             with self.assertRaisesRegex(InputError, "2 ranks.*at most 1"):
                 train(nn.Sequential(nn.Linear(3, 4)), TensorDataset(ROWS.tensors[0][:, 0], ROWS.tensors[1]))
             with self.assertRaisesRegex(NumericError, "step 1"):
-                train(network(), ROWS, loss=lambda outputs, _: outputs.sum() * torch.nan)
+                train(network(), ROWS, loss=lambda outputs, _: outputs.mean() * torch.nan)
             Path("file").touch()
             with self.assertRaisesRegex(InputError, "rank 0: cannot write file/out"):
                 train(network(), ROWS, "file/out", checkpoint="saved" if rank else "file/saved", checkpoint_every=0)
