@@ -80,6 +80,7 @@ struct host {
     struct cpu_wait cpu_wait; /* of the loop's thread */
     bool has_thread;
     bool exiting;
+    uint64_t flush_ns; /* once it is exiting */
     bool stop_seen;
     int code;
     uint64_t next_turn_ns;
@@ -452,6 +453,7 @@ static void perform(struct host *host, const struct action *action, uint64_t now
     case ACT_EXIT:
         host->exiting = true;
         host->code = action->code;
+        host->flush_ns = action->flush_ns ? action->flush_ns : (uint64_t)FLUSH_MS * NS_PER_MS;
         memcpy(host->text, action->text, sizeof host->text);
         break;
     case ACT_CONNECT:
@@ -754,8 +756,8 @@ int host_run(struct host *host, char *text)
     while (!host->exiting && err == 0)
         err = turn(host, UINT64_MAX);
     if (err == 0) {
-        end = rdt_uring_now(host->uring) + (uint64_t)FLUSH_MS * NS_PER_MS;
-        wire_close_all(host->wire, (uint64_t)FLUSH_MS * NS_PER_MS, rdt_uring_now(host->uring));
+        end = rdt_uring_now(host->uring) + host->flush_ns;
+        wire_close_all(host->wire, host->flush_ns, rdt_uring_now(host->uring));
         while (err == 0 && !is_silent(host) && rdt_uring_now(host->uring) < end)
             err = turn(host, end);
     } else {

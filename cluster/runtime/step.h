@@ -50,7 +50,7 @@ enum action_kind {
     ACT_COMPUTE,  /* job: hand it to the compute thread */
     ACT_EVENT,    /* event */
     ACT_RECORD,   /* record: a finished step or evaluation, for run.jsonl and the progress line */
-    ACT_EXIT      /* code, text: flush, say why, leave with this exit code */
+    ACT_EXIT      /* code, text, flush_ns (0: the usual time): flush, say why, and leave */
 };
 
 enum { ACTION_TEXT_MAX = 320 };

@@ -15,6 +15,8 @@
 #include <time.h>
 #include <unistd.h>
 
+static const uint64_t interrupted_flush_ns = 400000000;
+
 static atomic_bool is_interrupted;
 
 void gradwire_set_interrupted(bool is_set)
@@ -50,6 +52,9 @@ static void step(void *state, const struct input *input, uint64_t at_ns, struct 
     pthread_mutex_unlock(&runner->mutex);
     if (has_changed)
         pthread_cond_signal(&runner->changed);
+    for (size_t i = 0; is_interrupted && i < out->count; i++)
+        if (out->items[i].kind == ACT_EXIT)
+            out->items[i].flush_ns = interrupted_flush_ns;
 }
 
 static uint64_t deadline(const void *state)
