@@ -116,6 +116,10 @@ BACKEND = {
     **{f"ProcessGroup.{name}": collective(name, *arguments) for name, arguments in ARGUMENTS.items()},
     "ProcessGroup.__init__": blocking(lambda _: 0, join),
     "ProcessGroup.__init__ as rank 1": blocking(lambda _: 1, join),
+    "ProcessGroup.allreduce in the backward pass of DDP": blocking(
+        lambda scene: backend(scene, lambda: nn.parallel.DistributedDataParallel(network()))(X).sum(),
+        torch.Tensor.backward,
+    ),
     "ProcessGroup.shutdown": blocking(backend, lambda _: dist.destroy_process_group()),
     "ProcessGroup.shutdown at exit": blocking(backend, lambda _: time.sleep(60)),
     "ProcessGroup.abort": blocking(backend, lambda group: (group.abort(), time.sleep(60))),

@@ -423,6 +423,11 @@ def in_backward() -> bool:
     return bool(_need(_BACKEND, "torch._C:_current_graph_task_id")() != -1)
 
 
+def at_end_of_backward(callback: Callable[[], None]) -> None:
+    """Call it within a backward pass. Callbacks run in the order of these calls."""
+    _need(_BACKEND, "torch.autograd:Variable._execution_engine").queue_callback(callback)
+
+
 def backward_pass_id() -> int:
     """Within a backward pass, returns a number that no other pass has."""
     return int(_need("Elastic", "torch._C:_current_graph_task_id")())

@@ -213,8 +213,16 @@ class Work(dist.Work):
     def source_rank(self) -> int:
         return self.requests[0].source
 
+    def _wait_for_requests(self) -> None:
+        """Errors stay with the work."""
+        with contextlib.suppress(Error):
+            for request in self.requests:
+                request.wait()
+
     def get_future(self) -> torch.futures.Future[list[Tensor]]:
         if self._future is None:
+            if _internals.in_backward():  # DDP ends the pass by waiting for its futures, which ignores Ctrl-C.
+                _internals.at_end_of_backward(self._wait_for_requests)
             # With `devices`, PyTorch orders the streams of the future's callbacks and of those who wait for it.
             # DDP crashes on a future failed by set_exception, but handles an exception from a callback.
             trigger: torch.futures.Future[None] = torch.futures.Future(devices=list(self.devices))
