@@ -7,7 +7,7 @@ endif()
 
 set(with_package env PYTHONPATH=${PROJECT_SOURCE_DIR}/python PYTHONDONTWRITEBYTECODE=1)
 foreach(part binary_frames eviction group host_memory init_arrays job_kind join keys launcher_ranks migrations model option_values phases project rdt rdt_readiness session version warnings
-    predictions lazy_imports builtin_commands whole_models memory_file text_files ignore)
+    predictions lazy_imports builtin_commands whole_models memory_file text_files ignore ctrl_c)
   gradwire_script_test(NAME python_${part} LABELS python e2e TIMEOUT 180
     COMMAND ${with_package} python3 tests/python/test_${part}.py)
 endforeach()
@@ -133,6 +133,9 @@ endforeach()
 torch_test(table_files_short FILE test_table_files.py ARGS -k every_format -k missing_library -k once LABELS pytorch)
 torch_test(table_files LABELS integration)
 torch_test(predicted_files LABELS pytorch)
+torch_test(workbooks_short FILE test_workbooks.py ARGS Formats SparseSheets LABELS pytorch)
+torch_test(workbooks LABELS integration)
+torch_test(ctrl_c_torch LABELS integration)
 torch_test(records_command_short FILE test_records_command.py ARGS Quick LABELS pytorch imports_torch)
 torch_test(one_table_short FILE test_one_table.py ARGS Frames PickledIds Formats.test_ids_of_integers LABELS pytorch)
 torch_test(sweep_engines_short FILE test_sweep_engines.py ARGS Quick LABELS pytorch)
