@@ -8,6 +8,7 @@
 
 #include <assert.h>
 #include <inttypes.h>
+#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -292,18 +293,11 @@ static void fill_optimizer(struct config_train *train, const json_t *root)
         train->weight_decay = 0.01;
 }
 
-/* `switch` and `auto` are left out, because their exact steps are those of `sync`. */
+/* The other strategies keep the optimizer of `sync`, or adapt it themselves. */
 static bool needs_warmup(const struct config_train *train)
 {
-    const bool has_velocity =
-        config_choice("momentum nesterov", train->optimizer) >= 0 && train->momentum > 0;
-
-    if (train->workers == 1)
-        return false;
-    /* Momentum overshoots with the first, large gradients if they arrive late. */
-    if (config_choice("ssp async", train->strategy) >= 0)
-        return has_normalized_optimizer(train) || has_velocity;
-    return strcmp(train->strategy, "local") == 0 && has_normalized_optimizer(train);
+    return train->workers != 1 && strcmp(train->strategy, "local") == 0 &&
+           config_choice("adam adamw", train->optimizer) >= 0;
 }
 
 static void fill_local(struct config_train *train, const json_t *root)
@@ -312,13 +306,22 @@ static void fill_local(struct config_train *train, const json_t *root)
 
     if (strcmp(train->strategy, "local") != 0)
         return;
-    /* Without its state, Adam begins every round with a step of full size for each weight. */
-    if (has_normalized_optimizer(train) && !config_lookup(root, "train.inner_state"))
+    /* Without its state, Adam begins every round with a step of full size for each weight, and
+     * momentum with a tenth of its speed. */
+    if (strcmp(train->optimizer, "sgd") != 0 && !config_lookup(root, "train.inner_state"))
         snprintf(train->inner_state, sizeof train->inner_state, "keep");
+    if (config_lookup(root, "train.sync_every"))
+        return;
     /* More workers have smaller batches, so they drift apart sooner. */
-    if (train->workers * train->sync_every > WORKER_STEPS_MAX &&
-        !config_lookup(root, "train.sync_every"))
+    if (train->workers * train->sync_every > WORKER_STEPS_MAX)
         train->sync_every = (WORKER_STEPS_MAX + train->workers - 1) / train->workers;
+    if (has_normalized_optimizer(train))
+        return;
+    /* So do longer steps.  Those of a round together have at most the rate 1. */
+    const double momentum = strcmp(train->optimizer, "sgd") == 0 ? 0 : train->momentum;
+    const double steps = round((1 - momentum) / train->lr);
+
+    train->sync_every = (uint32_t)fmax(fmin(steps, train->sync_every), 1);
 }
 
 /* The sides of a sample, which has to be an image when it is to be moved. */
@@ -438,6 +441,7 @@ static int check_together(const struct config_reading *r, const json_t *root)
         !config_lookup(root, "train.codec"))
         snprintf(train->codec, sizeof train->codec, "auto");
     fill_preprocessing(r->config, root);
+    fill_optimizer(train, root);
     fill_local(train, root);
     r->config->open.warmup = needs_warmup(train) && !config_lookup(root, "train.optimizer.warmup");
     if (check_meaning(r, root) || check_augment(r, root) ||
@@ -452,7 +456,6 @@ static int check_together(const struct config_reading *r, const json_t *root)
     batch = train->workers > 0 && config_strategy(train).servers == 0
                 ? (train->batch + train->workers - 1) / train->workers
                 : train->batch;
-    fill_optimizer(train, root);
     fill_checkpoints(r->config, root);
     if (train->leaf == 0)
         train->leaf = batch < 256 ? 32 : 64;

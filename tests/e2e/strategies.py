@@ -108,12 +108,12 @@ def defaults_of_workers():
             (["strategy=local", "workers=16"], (76, "keep", 3)),
             (["strategy=local", "workers=8", "sync_every=9", "inner_state=reset", "optimizer.warmup=0"],
              (0, "reset", 9)),
-            (["strategy=local", "optimizer.name=momentum"], (0, "reset", 10)),
-            (["strategy=ssp"], (76, None, None)),
-            (["strategy=async", "optimizer.name=momentum"], (76, None, None)),
-            (["strategy=async", "optimizer.name=sgd"], (0, None, None)),
-            (["strategy=switch"], (0, None, None)),
-            (["strategy=ssp", "init=run0/model.safetensors"], (76, None, None)),
+            (["strategy=local", "optimizer.name=momentum"], (0, "keep", 1)),
+            (["strategy=local", "optimizer.name=nesterov", "optimizer.lr=0.01"], (0, "keep", 10)),
+            (["strategy=local", "optimizer.name=sgd"], (0, "reset", 10)),
+            (["strategy=local", "optimizer.name=rmsprop"], (0, "keep", 10)),
+            (["strategy=ssp"], (0, None, None)),
+            (["strategy=local", "init=run0/model.safetensors"], (76, "keep", 10)),
         )
         for index, (keys, expected) in enumerate(cases):
             found = stored(f"run{index}", *keys)
