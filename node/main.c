@@ -292,6 +292,7 @@ static int configure_join(struct node_args *args, struct worker_config *worker, 
     const struct job_key *key = &args->joining.key;
     char reason[WHY_MAX];
 
+    args->joining.stays = args->stay && !args->doctor;
     if (!joining_read(&args->joining, worker, why, WHY_MAX))
         return EXIT_BAD_USAGE;
     if (key->path && rdt_key_warning(key->path, reason, sizeof reason))

@@ -66,7 +66,10 @@ static bool find_key(uint8_t key[RDT_KEY_BYTES], const char *folder, const char 
 }
 
 static_assert(KEY_FOLDER_MAX == PATH_MAX, "the folder of the ticket files fits");
-static const struct key_finder own_jobs = {ticket_file_folder, find_key, ticket_file_next_key};
+static const struct key_finder own_job = {ticket_file_folder, find_key, ticket_file_next_key,
+                                          false};
+static const struct key_finder own_jobs = {ticket_file_folder, find_key, ticket_file_next_key,
+                                           true};
 
 static bool read_addresses(struct joining *joining, struct worker_config *config, char *why,
                            size_t cap)
@@ -86,9 +89,11 @@ static bool read_addresses(struct joining *joining, struct worker_config *config
         return job_key_of_ranks(key, port, why, cap);
     if (key->source != JOB_KEY_UNDECIDED)
         return true;
-    joining->key_finder = &own_jobs;
+    joining->key_finder = joining->stays ? &own_jobs : &own_job;
     if (ticket_file_folder(folder) && ticket_file_find(&ticket, folder, first))
         take_key(joining, &ticket, JOB_KEY_DERIVED);
+    if (joining->stays)
+        *key = (struct job_key){.source = JOB_KEY_UNDECIDED};
     return job_key_of_owner(key, why, cap);
 }
 

@@ -13,6 +13,7 @@ struct joining {
     const char *key_file;    /* NULL: none.  This and `is_plain` are as for job_key_choose */
     bool is_plain;
     bool is_launched; /* it is a rank of the launcher that has started the coordinator */
+    bool stays;       /* it outlives the run, so it must not keep the run's key */
 
     /* Results: */
     struct job_key key;

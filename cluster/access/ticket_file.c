@@ -16,6 +16,8 @@
 
 #define FOLDER "tickets/"
 
+enum { JOBS_AT_A_PORT_MAX = 4096 };
+
 /* Locks on SMB are mandatory, so this one covers a byte far beyond the end. */
 static const struct flock far_byte = {.l_type = F_WRLCK, .l_start = (off_t)1 << 62, .l_len = 1};
 
@@ -30,6 +32,19 @@ static bool write_locked(int fd, const char *word)
            dprintf(fd, "%s\n", word) > 0 && fdatasync(fd) == 0;
 }
 
+static bool is_in_use(const char *path)
+{
+    const int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    struct flock holder = far_byte;
+
+    if (fd < 0)
+        return false;
+    const bool is_locked = fcntl(fd, F_OFD_GETLK, &holder) == 0 && holder.l_type != F_UNLCK;
+
+    close(fd);
+    return is_locked;
+}
+
 bool ticket_file_open(struct ticket_file *file, const char *word, uint16_t port, char *why,
                       size_t cap)
 {
@@ -39,7 +54,13 @@ bool ticket_file_open(struct ticket_file *file, const char *word, uint16_t port,
         return false;
     mkdir(file->path, S_IRWXU);
     uname(&system);
-    text_append(file->path, sizeof file->path, "%s-%u", system.nodename, port);
+    text_append(file->path, sizeof file->path, "%s", system.nodename);
+    char *ending = file->path + strlen(file->path);
+    const size_t room = sizeof file->path - strlen(file->path);
+
+    text_format(ending, room, "-%u", port);
+    for (unsigned number = 2; number <= JOBS_AT_A_PORT_MAX && is_in_use(file->path); number++)
+        text_format(ending, room, ".%u-%u", number, port);
     unlink(file->path);
     const int fd = open(file->path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, S_IRUSR | S_IWUSR);
 
@@ -109,7 +130,13 @@ static bool is_of_this_machine(const char *name)
     uname(&system);
     const size_t len = strlen(system.nodename);
 
-    return strncmp(name, system.nodename, len) == 0 && name + len == strrchr(name, '-');
+    if (strncmp(name, system.nodename, len) != 0)
+        return false;
+    const char *rest = name + len;
+
+    if (*rest == '.')
+        rest += strspn(rest, ".0123456789");
+    return rest == strrchr(name, '-');
 }
 
 /* `name` is that of the ticket's file. */

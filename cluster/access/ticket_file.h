@@ -6,6 +6,7 @@
  * The ticket of a running job, in tickets/HOST-PORT of its user's key directory.  The user reads
  * it there if the job's output is not private, and the user's other processes find the job's key by
  * its address.  The job holds a lock on the file, so one that a killed job has left does not count.
+ * Further jobs at that port, on other addresses of the host, have HOST.2-PORT and so on.
  */
 
 #include <cluster/access/ticket.h>

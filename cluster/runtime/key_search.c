@@ -12,6 +12,7 @@ void key_search_init(struct key_search *search, const struct key_finder *finder,
     if (!finder->folder(search->folder))
         return;
     search->ep = ep;
+    memcpy(search->first, key, RDT_KEY_BYTES);
     memcpy(search->settled, key, RDT_KEY_BYTES);
     memcpy(search->current, key, RDT_KEY_BYTES);
 }
@@ -50,6 +51,8 @@ void key_search_on_arrival(struct key_search *search, const struct rdt_addr *fro
     rdt_addr_format(from, address);
     if (search->finder->find(key, search->folder, address))
         use_key(search, key);
+    else if (search->finder->is_for_many_runs)
+        use_key(search, search->first);
     rdt_wipe(key, sizeof key);
 }
 

@@ -10,6 +10,8 @@
  * whatever the key.  The node reads the files at that moment, so the coordinator sees no wrong key.
  * Behind a forwarded port, the address matches no file.  The node then tries the key of each
  * running job.  Only a key that has connected stays, so a forged refusal changes nothing.
+ * A node that serves one run after another returns to its first key where it finds no file.
+ * Otherwise the ticket of a run that has ended would let its holder pose as the next coordinator.
  */
 
 #include <cluster/runtime/step.h>
@@ -21,6 +23,7 @@ struct key_finder {
     bool (*folder)(char out[KEY_FOLDER_MAX]);
     bool (*find)(uint8_t key[RDT_KEY_BYTES], const char *folder, const char *address);
     bool (*next)(uint8_t key[RDT_KEY_BYTES], const char *folder);
+    bool is_for_many_runs;
 };
 
 /* Zeroed, it does nothing.  Wipe it after use. */
@@ -28,8 +31,9 @@ struct key_search {
     struct rdt_endpoint *ep;
     const struct key_finder *finder;
     char folder[KEY_FOLDER_MAX];
-    struct rdt_addr coordinator;    /* being dialled; port 0: none is */
-    bool has_answer;                /* to that attempt */
+    struct rdt_addr coordinator; /* being dialled; port 0: none is */
+    bool has_answer;             /* to that attempt */
+    uint8_t first[RDT_KEY_BYTES];
     uint8_t settled[RDT_KEY_BYTES]; /* the latest key that has connected, or the first */
     uint8_t current[RDT_KEY_BYTES]; /* that the endpoint has */
     uint8_t cursor[RDT_KEY_BYTES];  /* for the finder's `next` */

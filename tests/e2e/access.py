@@ -189,7 +189,7 @@ def restart_keeps_ticket():
         stop(run)
         run = place.coordinator("train", "run.json", "--out", "b", *network)
         wait_for(colleague, "different keys.*retrying")
-        check("joined node" not in stop(run), "the next run has admitted the colleague")
+        check("1/1 nodes joined" not in stop(run), "the next run has admitted the colleague")
 
         tickets = []
         for options in ((), (), ("--run", "new")):
@@ -262,6 +262,38 @@ def own_nodes():
         with forwarded(port) as entrance:
             finish(place.node(entrance))
             finish(run)
+
+
+def same_port_twice():
+    """Two runs at one port of different addresses each have their own ticket file, and admit the owner's nodes."""
+    os.umask(0o022)
+    with Place(64, 1) as place:
+        port, runs, files = free_port(), {}, set()
+        for address in (f"127.0.0.1:{port}", f"127.0.0.2:{port}"):
+            runs[address] = place.coordinator("train", "run.json", "--listen", address, "--nodes", 1)
+            files.add(wait_for(runs[address], "To show it, run: cat (.*)\n")[1])
+        check(len(files) == 2, f"the first run names the ticket of the second: {files}")
+        for address, run in runs.items():
+            finish(place.start(NODE, "--join", address, "--threads", 1))
+            finish(run)
+
+
+def node_forgets_key():
+    """The owner's staying node does not serve a colleague's job that has the ticket of an earlier run as its key."""
+    with Place(64, 1) as place:
+        port = free_port()
+        train = (COORDINATOR, "train", "run.json", "--listen", f"127.0.0.1:{port}", "--nodes", 1)
+        run = place.start(*train, "--out", "a", is_private=True)
+        (place.path / "ticket").touch(0o600)
+        (place.path / "ticket").write_text(ticket_of(run))
+        node = place.node(port, "--stay")
+        finish(run)
+        run = place.start(*as_user(place, "colleague"), *train, "--out", "b", "--token-file", "ticket")
+        outcome = wait_for(run, "different keys|1/1 nodes joined")[0]
+        check(outcome == "different keys", "the node has kept the key of the earlier run")
+        stop(run)
+        finish(place.start(*train, "--out", "c"))
+        stop(node)
 
 
 def nowhere_for_a_ticket():
@@ -384,5 +416,5 @@ def unusable_secret():
 if __name__ == "__main__":
     cases = (invited_and_uninvited, readable_log, standalone, resume, one_run_each, restart_keeps_ticket, own_nodes)
     cases += (unfinished_product, nowhere_for_a_ticket, federated, launcher, variables)
-    cases += (unwritable_home, unusable_secret)
+    cases += (same_port_twice, node_forgets_key, unwritable_home, unusable_secret)
     main({case.__name__: case for case in cases})
