@@ -83,7 +83,8 @@ def unordered_codes(rng, seed):
     )
     amounts = {"item": coded, "x": x, "y": (picks / 10 + x).round(3)}
     of_groups = {"ozone": (1 + picks / 50).round(2), "x": x, "y": effect.round(3)}
-    for table in (amounts, of_groups):
+    prices = {"unit_price": picks * 5 + 4.99, "x": x, "y": effect.round(3)}
+    for table in (amounts, of_groups, prices):
         assert "categorical" not in run("init", write("t.csv", table), "--target", "y").stdout
 
 
@@ -164,6 +165,17 @@ def units(rng, seed):
         assert len(model.predict(write("new.csv", {name: column[rows] for name, column in table.items()}))) == len(rows)
 
 
+def sorted_rest(rng, seed):
+    """The last rows of a table that is sorted by a column are in its unit, however small they are."""
+    values = np.sort(np.exp(rng.uniform(0, 8, ROWS)).round(2))[::-1] * (-1) ** seed
+    table = {"size": values, "x": measured(rng), "y": measured(rng)}
+    is_new = np.arange(ROWS) >= 0.8 * ROWS
+    model, rest = trained(without_rows(table, is_new), "--target", "y"), without_rows(table, ~is_new)
+    assert len(model.predict(write("new.csv", rest))) == is_new.sum()
+    said = run("predict", model.dir, write("new.csv", rest | {"size": rest["size"] / 1000}), code=2).stderr
+    assert "unit of the training data" in said, said
+
+
 def passes_for_utf8(data):
     return "\ufffd" not in data.decode(errors="replace")
 
@@ -240,6 +252,7 @@ if __name__ == "__main__":
         blank_answers,
         sentinel_answers,
         units,
+        sorted_rest,
         encodings,
         earlier_weights,
     )

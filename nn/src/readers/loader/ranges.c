@@ -363,6 +363,27 @@ static double small_limit(const struct load *load, const struct field *field, bo
     return fmax(below, within);
 }
 
+/* The rest of a table that is sorted by this column begins where the training range ends.
+ * `largest` is the largest size in this data. */
+static bool continues_order(const struct field *field, const struct nn_dataset *data,
+                            double largest)
+{
+    static const double adjoining = 0.8;
+    const struct schema_column *column = field->column;
+    const double nearest = fmax(column->low, -column->high);
+    const float *values = dataset_floats(data) + field->at;
+    bool rises = false, falls = false;
+
+    if (largest > nearest ||
+        nn_schema_undo_log(column, largest) < adjoining * nn_schema_undo_log(column, nearest))
+        return false;
+    for (size_t row = 1; row < data->count; row++) {
+        rises |= values[row * data->inputs] > values[(row - 1) * data->inputs];
+        falls |= values[row * data->inputs] < values[(row - 1) * data->inputs];
+    }
+    return rises != falls;
+}
+
 /* A smaller unit moves values towards 0, which is seldom far outside the range.  low and high are
  * the column's extremes in this data. */
 static int check_smaller_unit(const struct load *load, const struct field *field,
@@ -384,7 +405,8 @@ static int check_smaller_unit(const struct load *load, const struct field *field
         present += size > 0;
         small += size > 0 && size < limit;
     }
-    if (small < UNUSABLE_VALUES_MIN || 10 * small < 9 * present)
+    if (small < UNUSABLE_VALUES_MIN || 10 * small < 9 * present ||
+        continues_order(field, data, fmax(high, -low)))
         return NN_OK;
     return nn_unusable_report(load, true,
                               "column '%.60s' has values from %s to %s, where %g was typical in "

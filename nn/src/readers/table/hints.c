@@ -395,11 +395,15 @@ static bool has_recurring_codes(const struct survey *survey)
 }
 
 /* A measurement of a group, such as the air quality of a town, also recurs and may show no order.
- * Codes such as 250.01 and 401.9 differ from most of those by their name, or by their wide gaps. */
+ * Codes such as 250.01 and 401.9 differ from most of those by their name, or by their wide gaps.
+ * The prices of a few products have such gaps too. */
 static bool may_be_decimal_codes(const struct survey *survey, const struct nn_column *column)
 {
-    const bool is_sparse = survey->low >= 1 && survey->high < DECIMAL_CODE_LIMIT &&
-                           survey->high - survey->low >= (float)column->distinct;
+    const bool is_sparse =
+        survey->low >= 1 && survey->high < DECIMAL_CODE_LIMIT &&
+        survey->high - survey->low >= (float)column->distinct &&
+        !has_word(column->name, "price\nprices\ncost\namount\nfee\nfare\ncharge\n"
+                                "charges\nrate\nwage\nrent\ntotal\nweight");
 
     return column->distinct < HINTS_FRACTIONS_COUNTED &&
            (is_sparse || nn_hints_is_code_name(column->name) ||
