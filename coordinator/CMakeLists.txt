@@ -119,7 +119,7 @@ add_library(coordinator_run STATIC start_node_script.c
   launch/ssh_askpass.c launch/ssh_retry.c launch/ssh_settings.c launch/ssh_streams.c
   driver/driver.c driver/in_process.c driver/join_command.c driver/run_key.c driver/monitor.c driver/progress.c
   setup/assessment.c setup/class_weights.c setup/datasets.c setup/image_loading.c setup/setup.c setup/template.c
-  setup/folder_kind.c setup/input_checks.c setup/output_range.c setup/reachability.c
+  setup/folder_kind.c setup/input_checks.c
   setup/calibration.c setup/data_defaults.c setup/messages.c setup/predictor.c
   setup/rarity.c setup/table_parts.c setup/tuning.c setup/untrained.c
   run/ending.c run/result.c run/resume.c run/session.c run/training.c

@@ -4,6 +4,7 @@
 find_package(Threads REQUIRED)
 add_library(train STATIC buckets.c chosen_device.c device_choice.c fold.c leaves.c optimizers.c replica.c rounds.c
   loading.c local_steps.c round_rule.c samples.c staleness.c step_threads.c table_converter.c update.c
+  input_scale.c output_range.c reachability.c
   work.c backends/backends.c backends/cpu.c backends/device.c backends/device_use.c
   backends/opener.c
   exchange/all_reduce.c exchange/averaging.c exchange/exchange.c exchange/mail.c exchange/mailbox.c

@@ -4,6 +4,7 @@
 #include <cluster/util/text.h>
 
 #include <inttypes.h>
+#include <string.h>
 
 struct nn_csv loading_csv(const struct config_csv *csv)
 {
@@ -64,4 +65,31 @@ int loading_check_targets(const struct nn_model *model, const struct nn_dataset 
     }
     nn_floats_free(targets);
     return err;
+}
+
+void loading_target_name(const struct nn_schema *schema, const struct nn_model *model,
+                         const char *arrays, size_t idx, char out[CONFIG_TEXT_MAX])
+{
+    const char *column = nn_schema_target(schema, idx);
+    const char *array = strchr(arrays, '\n');
+    const int len = array ? (int)strcspn(array + 1, "\n") : 0;
+
+    if (column)
+        text_format(out, CONFIG_TEXT_MAX, "%s", column);
+    else if (len > 0 && nn_model_outputs(model) == 1)
+        text_format(out, CONFIG_TEXT_MAX, "%.*s", len, array + 1);
+    else
+        text_format(out, CONFIG_TEXT_MAX, "%zu", idx);
+}
+
+bool loading_normalizes_vectors(const struct nn_model *model)
+{
+    for (uint32_t i = 0; i < nn_model_layers(model); i++) {
+        const struct nn_layer_report layer = nn_model_layer(model, i);
+
+        if (strcmp(layer.kind, "batch_norm") == 0 && layer.parameters > 0 &&
+            layer.out.height * layer.out.width == 1)
+            return true;
+    }
+    return false;
 }

@@ -21,4 +21,11 @@ double loading_scale(double scale, enum nn_element element);
 int loading_check_targets(const struct nn_model *model, const struct nn_dataset *data,
                           struct nn_error *error);
 
+/* That of its column or array, or else its number.  `arrays` is data.train.arrays. */
+void loading_target_name(const struct nn_schema *schema, const struct nn_model *model,
+                         const char *arrays, size_t idx, char out[CONFIG_TEXT_MAX]);
+
+/* Whether the model has a batch_norm that would erase the input of a leaf with one sample. */
+bool loading_normalizes_vectors(const struct nn_model *model);
+
 #endif

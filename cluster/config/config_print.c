@@ -47,8 +47,9 @@ static json_t *value_of(const struct config_field *field, const struct config *c
 }
 
 /* What a federated run derives again whenever it reads its configuration: the kind of its answers
- * if it has no template, and data.standardize, which the sites' values decide only after the
- * configuration was saved.  That stays open if neither it nor data.normalize is given. */
+ * if it has no template, and the defaults that the sites' samples decide only after the
+ * configuration was saved.  data.standardize stays open if neither it nor data.normalize is given.
+ */
 static bool is_left_to_sites(const struct config_field *field, const struct config *config)
 {
     static const char normalize[] = "data.normalize.";
@@ -59,6 +60,8 @@ static bool is_left_to_sites(const struct config_field *field, const struct conf
         return false;
     if (strcmp(field->key, "data.train.target") == 0)
         return !config->data.train.table[0];
+    if (strcmp(field->key, "train.drop_last") == 0)
+        return config->open.drop_last;
     return is_scaling && config->open.standardize && !config->data.standardize;
 }
 

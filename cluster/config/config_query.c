@@ -94,8 +94,11 @@ void config_take_open(struct config *config, const struct config *stored)
                sizeof data->image.background);
     if (config->open.drop_last)
         config->train.drop_last = stored->train.drop_last;
-    const bool is_left_to_sites = config_is_federated(&stored->train) && stored->open.standardize;
+    const struct config_open left_to_sites =
+        config_is_federated(&stored->train) ? stored->open : (struct config_open){0};
 
-    config->open = (struct config_open){.standardize = config->open.standardize && is_left_to_sites,
-                                        .warmup = config->open.warmup};
+    config->open =
+        (struct config_open){.standardize = config->open.standardize && left_to_sites.standardize,
+                             .drop_last = config->open.drop_last && left_to_sites.drop_last,
+                             .warmup = config->open.warmup};
 }

@@ -9,9 +9,9 @@
 #include <coordinator/cmd/init_config.h>
 #include <coordinator/cmd/init_photos.h>
 #include <coordinator/setup/datasets.h>
-#include <coordinator/setup/input_checks.h>
 #include <coordinator/setup/table_parts.h>
 #include <coordinator/train/coord.h>
+#include <train/input_scale.h>
 #include <train/table_converter.h>
 
 #include <errno.h>

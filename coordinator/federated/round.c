@@ -41,6 +41,14 @@ void round_describe_start(const struct federation *fed, uint64_t round,
     settings->start_round = (uint32_t)round;
     federated_digest(fed->weights, len, settings->weights_digest);
     federated_digest(fed->optimizer, vectors * len, settings->optimizer_digest);
+    /* Sites calibrate the best weights, so an edited checkpoint could reveal rows through them. */
+    if (fed->scores.best.step > 0 && nn_schema_has_log_targets(fed->config.schema)) {
+        uint8_t both[2][FEDERATED_DIGEST_LEN];
+
+        memcpy(both[0], settings->optimizer_digest, sizeof both[0]);
+        federated_digest(fed->best_weights, len, both[1]);
+        federated_digest(both, sizeof both, settings->optimizer_digest);
+    }
 }
 
 void round_send_saved(struct federation *fed, const struct member *member)
@@ -216,12 +224,12 @@ static void start_task(struct federation *fed, enum federated_task task)
 
 /* ---------- on the compute thread ---------- */
 
-static void hash_resumed_run(struct federation *fed)
+static void hash_resumed_run(struct federation *fed, uint64_t round)
 {
     const struct coord_config *run = &fed->config.run;
     struct federated_setup resumed = fed->description;
 
-    round_describe_start(fed, fed->life.step + 1, &resumed.settings);
+    round_describe_start(fed, round, &resumed.settings);
     resumed.schema = fed->schema;
     resumed.schema_len = strlen(fed->schema);
     federated_run_hash(run->welcome, run->welcome_len, &resumed, fed->outcome.run_hash);
@@ -249,7 +257,7 @@ static bool apply_update(struct federation *fed, struct federated_result *sum)
     if (is_secure)
         nn_running_clamp(fed->config.run.model, fed->weights);
     nn_weights_hash(fed->weights, fed->parameters, fed->outcome.hash);
-    hash_resumed_run(fed);
+    hash_resumed_run(fed, fed->life.step + 1);
     return true;
 }
 
@@ -493,6 +501,8 @@ static void save(struct federation *fed)
                               .best = best_state_of(&fed->scores),
                               .best_weights = fed->scores.best.step > 0 ? fed->best_weights : NULL};
     fed->is_saving = fed->has_saved_hash = true;
+    if (nn_schema_has_log_targets(fed->config.schema)) /* the best weights may be newer */
+        hash_resumed_run(fed, fed->life.step);
     memcpy(fed->saved_hash, fed->outcome.run_hash, sizeof fed->saved_hash);
     for (uint32_t i = 0; i < fed->life.members.end; i++)
         if (member_is_ready(&fed->life.members.all[i]))

@@ -3,7 +3,6 @@
 
 #include <cluster/util/text.h>
 #include <coordinator/setup/datasets.h>
-#include <coordinator/setup/template.h>
 
 #include <jansson.h>
 #include <stdlib.h>
@@ -87,8 +86,7 @@ static bool has_classes(const struct setup *setup)
 {
     const bool is_binary = nn_model_classes(setup->model) > nn_model_outputs(setup->model);
 
-    return is_binary || !(setup->is_federated ? template_has_targets(setup)
-                                              : config_has_targets(&setup->config.data.train));
+    return is_binary || !config_has_targets(&setup->config.data.train);
 }
 
 int class_weights_resolve(const struct setup *setup, float *out, struct nn_error *error)

@@ -2,10 +2,10 @@
 #include <coordinator/setup/data_defaults.h>
 
 #include <cluster/util/text.h>
-#include <coordinator/setup/input_checks.h>
-#include <coordinator/setup/output_range.h>
 #include <nn/internal/schema_settings.h>
+#include <train/input_scale.h>
 #include <train/loading.h>
+#include <train/output_range.h>
 
 #include <math.h>
 #include <stdarg.h>

@@ -9,11 +9,6 @@
 
 #include <stdlib.h>
 
-bool template_has_targets(const struct setup *setup)
-{
-    return config_has_targets(&setup->config.data.train);
-}
-
 bool template_leaves_standardizing(const struct setup *setup)
 {
     return setup->config.open.standardize && !setup->config.data.standardize;
@@ -51,7 +46,7 @@ static int declare(struct setup *setup, struct nn_error *error)
         options.standardize_features = true;
         options.standardize_targets = nn_model_loss(setup->model) != NN_BCE;
     }
-    options.standardize_targets &= template_has_targets(setup);
+    options.standardize_targets &= config_has_targets(&setup->config.data.train);
     if (!source.path[0]) {
         if (nn_schema_declare(&setup->schema, &options, setup->config.train.federated.classes,
                               error) < 0)

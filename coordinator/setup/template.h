@@ -7,8 +7,6 @@
 
 #include <coordinator/setup/setup.h>
 
-bool template_has_targets(const struct setup *setup);
-
 /* Whether the sites' values will decide data.standardize.  Until then, the schema standardizes. */
 bool template_leaves_standardizing(const struct setup *setup);
 

@@ -5,7 +5,9 @@
 #include <nn/internal/log_factor.h>
 #include <nn/internal/schema_settings.h>
 #include <nn/tuning.h>
+#include <train/input_scale.h>
 #include <train/loading.h>
+#include <train/reachability.h>
 #include <train/table_converter.h>
 
 #include <inttypes.h>
@@ -85,15 +87,20 @@ static int check_rules(struct learner *learner, struct offers *offers)
     return 0;
 }
 
+/* This goes by the text that the owner sees, and that the run's hash covers. */
+static bool has_setting(const struct learner *learner, const char *text)
+{
+    return memmem(learner->config, learner->config_len, text, strlen(text)) != NULL;
+}
+
 /* A run with data.csv.check=false also turns off the sites' corrections, unless their own --set
- * decides.  This goes by the text that the owner sees, and that the run's hash covers. */
+ * decides. */
 static void choose_table_reading(struct learner *learner, const struct config *own)
 {
-    static const char unchecked[] = " data.csv.check=false";
     struct config_csv *csv = &learner->csv;
 
     *csv = own->data.csv;
-    if (!memmem(learner->config, learner->config_len, unchecked, strlen(unchecked)))
+    if (!has_setting(learner, " data.csv.check=false"))
         return;
     if (own->open.csv_check)
         csv->check = false;
@@ -250,6 +257,41 @@ static struct body_set describe(const struct nn_dataset *data)
                              .targets = nn_dataset_targets(data)};
 }
 
+static void note(struct learner *learner, const char *text)
+{
+    struct nn_notes *notes = &learner->notes;
+
+    if (notes->count < NN_NOTES_MAX)
+        text_format(notes->lines[notes->count++].text, sizeof notes->lines[0].text, "warning: %s",
+                    text);
+}
+
+/* An epoch is cut into batches that differ by at most one sample. */
+static bool has_leaf_of_one(const struct schedule *schedule)
+{
+    const uint64_t batches = schedule_epoch_batches(schedule);
+    const uint64_t used = schedule->drop_last ? batches * schedule->batch : schedule->samples;
+    const uint64_t shortest = used / batches, longest = shortest + (used % batches > 0);
+
+    return shortest % schedule->leaf == 1 || longest % schedule->leaf == 1;
+}
+
+/* As in a pooled run, train.drop_last is by default true where that keeps batch_norm from erasing
+ * samples.  A run that leaves it open does not list it. */
+static void suit_batch_norm(struct learner *learner)
+{
+    struct schedule *schedule = &learner->engine.schedule, dropping = *schedule;
+
+    if (!loading_normalizes_vectors(learner->engine.model) || !has_leaf_of_one(schedule))
+        return;
+    dropping.drop_last = schedule->samples >= schedule->batch;
+    if (!has_setting(learner, " train.drop_last=") && !has_leaf_of_one(&dropping))
+        *schedule = dropping;
+    else
+        note(learner, "some batches end in a leaf of one sample, which batch_norm erases; the run "
+                      "should adjust train.batch or set train.drop_last");
+}
+
 /* The node is the only worker of a `local` run that averages once per epoch. */
 static int plan_rounds(struct learner *learner)
 {
@@ -271,6 +313,7 @@ static int plan_rounds(struct learner *learner)
                           .epochs = welcome->epochs * learner->settings.local_epochs,
                           .drop_last = welcome->drop_last && samples >= welcome->batch,
                           .workers = 1};
+    suit_batch_norm(learner);
     schedule->sync_every = (uint32_t)schedule_epoch_batches(schedule);
     welcome->optim.rate_every *= (uint64_t)schedule->sync_every * learner->settings.local_epochs;
     if (engine_check(engine, &error) < 0)
@@ -293,6 +336,68 @@ int learner_open(struct learner *learner, const struct node_config *config,
     return check_rules(learner, config->offers);
 }
 
+static struct replica_config replica_config_of(const struct learner *learner)
+{
+    const struct engine *engine = &learner->engine;
+    struct replica_config config = {.purpose = REPLICA_ONLY_TRAINS_ROUNDS,
+                                    .leaves = engine_leaves_config(engine),
+                                    .is_proximal = learner->settings.proximal > 0,
+                                    .device = engine->config->device_choice,
+                                    .is_stopping = engine->config->is_stopping};
+
+    config.leaves.normalize.scale =
+        loading_scale(engine->welcome.scale, nn_dataset_element(engine->train));
+    return config;
+}
+
+/* For settings that a pooled run refuses at its start, and only warns of when it resumes.  The
+ * error may quote the node's values, so the coordinator gets only `refusal`. */
+static int refuse_settings(struct learner *learner, const struct nn_error *error,
+                           const char *refusal)
+{
+    if (learner->settings.start_round > 0) {
+        note(learner, error->text);
+        return 0;
+    }
+    refuse(learner, "%s; see the node's log", refusal);
+    learner->error = *error;
+    return NN_EINVAL;
+}
+
+/* The coordinator checks samples that are standardized. */
+static int check_inputs(struct learner *learner)
+{
+    const struct nn_schema_settings settings = nn_schema_settings(learner->schema);
+    const struct nn_normalize normalize = replica_config_of(learner).leaves.normalize;
+    struct nn_error error;
+
+    if (settings.standardizes || settings.is_robust ||
+        input_check_scale(learner->engine.model, &normalize, learner->engine.train, &error) == 0)
+        return 0;
+    return refuse_settings(
+        learner, &error,
+        "data.normalize, or a first normalize layer, makes the node's inputs almost constant");
+}
+
+/* Such targets can be checked only after the statistics of all sites. */
+static bool rescales_targets(const struct learner *learner)
+{
+    return nn_schema_scales_targets(learner->schema) || nn_schema_has_log_targets(learner->schema);
+}
+
+static int check_targets(struct learner *learner)
+{
+    const struct reachability_case run = {learner->engine.model, learner->schema,
+                                          learner->engine.train, learner->settings.has_targets,
+                                          learner->sources[BODY_TRAIN].arrays};
+    struct nn_error error;
+
+    if (!run.has_targets || reachability_check(&run, &error) == 0)
+        return 0;
+    return refuse_settings(learner, &error,
+                           "the last layers of model.layers cannot reach the node's targets");
+}
+
 static size_t sum_count(const struct learner *learner, enum federated_task task)
 {
     if (task == TASK_STATISTICS)
@@ -310,6 +415,7 @@ int learner_read(struct learner *learner)
     learner->refusal =
         (struct nn_error){.text = "the node's files do not fit the run; see the node's log"};
     if (read_files(learner, engine->config->offers) < 0 || plan_rounds(learner) < 0 ||
+        check_inputs(learner) < 0 || (!rescales_targets(learner) && check_targets(learner) < 0) ||
         read_group(learner, engine->config) < 0)
         return NN_EINVAL;
     size_t values_max = 0, sums_max = 0;
@@ -327,20 +433,6 @@ int learner_read(struct learner *learner)
     if (!learner->result || !learner->sums || !learner->leaf_results)
         return refuse(learner, "not enough memory for %zu parameters", engine->parameters);
     return 0;
-}
-
-static struct replica_config replica_config_of(const struct learner *learner)
-{
-    const struct engine *engine = &learner->engine;
-    struct replica_config config = {.purpose = REPLICA_ONLY_TRAINS_ROUNDS,
-                                    .leaves = engine_leaves_config(engine),
-                                    .is_proximal = learner->settings.proximal > 0,
-                                    .device = engine->config->device_choice,
-                                    .is_stopping = engine->config->is_stopping};
-
-    config.leaves.normalize.scale =
-        loading_scale(engine->welcome.scale, nn_dataset_element(engine->train));
-    return config;
 }
 
 static int open_replica(struct learner *learner, const struct replica_config *config)
@@ -493,6 +585,8 @@ int learner_preprocess(struct learner *learner, const char *schema, size_t len)
                              &learner->error);
     nn_schema_free(learner->schema);
     learner->schema = fitted;
+    if (err == 0 && rescales_targets(learner))
+        err = check_targets(learner);
     return err < 0 ? err : open_rounds(learner);
 }
 
@@ -561,13 +655,14 @@ static bool add_predictions(struct learner *learner, const struct nn_dataset *da
 int learner_calibrate(struct learner *learner)
 {
     const struct nn_dataset *held_out = learner->train.held_out; /* --offer-test stays a test */
-    /* The sum of their targets does not depend on the weights, so it could be subtracted. */
-    const bool are_apart = learner->engine.test && !learner->ledger.is_test_close;
+    /* The sum of their targets does not depend on the weights, so an earlier sum could be
+     * subtracted from it.  A few rows must not enter it, not even among the training samples. */
+    const bool counts_held_out = held_out && learner->engine.test && !learner->ledger.is_test_close;
     const size_t count = sum_count(learner, TASK_CALIBRATE);
 
     memset(learner->sums, 0, count * sizeof *learner->sums);
     if (!add_predictions(learner, learner->engine.train, false) ||
-        (held_out && !add_predictions(learner, held_out, are_apart)))
+        (counts_held_out && !add_predictions(learner, held_out, true)))
         return refuse(learner, "not enough memory to predict the node's samples");
     for (size_t i = 0; i < count; i++) {
         if (!isfinite(learner->sums[i]))

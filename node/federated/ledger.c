@@ -58,6 +58,22 @@ static int refuse_close(struct ledger *ledger, const char *name)
     return -1;
 }
 
+static int refuse_unsketched(struct ledger *ledger)
+{
+    char path[STATE_PATH_MAX];
+
+    state_dir_path(STATE_ROWS, ledger->name, path);
+    ledger->refusal = "the node's file was modified after an earlier release had summed it, and a "
+                      "new sum could reveal the changed rows; see its log";
+    text_format(ledger->error.text, sizeof ledger->error.text,
+                "the file was modified after an earlier release had summed it, and a new sum could "
+                "reveal the changed rows; if none or at least %d differ from each earlier sum, "
+                "the site can take part again after: touch",
+                ROW_SKETCH_DIFFERENCE_MIN);
+    text_append_word(ledger->error.text, sizeof ledger->error.text, path);
+    return -1;
+}
+
 static int find_group(void *context, const char *name, const struct row_sketch *sketch)
 {
     struct review *review = context;
@@ -124,7 +140,9 @@ int ledger_open(struct ledger *ledger, struct offer *offer, const char *node_nam
 
     if (lock < 0)
         return -1;
-    const int err = review_records(&review, &filed);
+    const int err = state_dir_has_unsketched_change(offer, ledger->name)
+                        ? refuse_unsketched(ledger)
+                        : review_records(&review, &filed);
 
     close(lock);
     memcpy(offer->site, review.own.site, sizeof offer->site);

@@ -17,7 +17,7 @@ struct ledger {
     struct sketched_rows rows;
     char name[STATE_NAME_MAX];       /* of the offered file's records */
     char group_path[STATE_PATH_MAX]; /* of the record that binds the rows; "": none does */
-    bool is_test_close;              /* to those of an earlier sum; they get no sum of their own */
+    bool is_test_close; /* to those of an earlier sum; they are left out of calibration */
     bool is_recorded;
 
     /* After a failure. */

@@ -158,9 +158,9 @@ static int run_with_weights(struct site *site)
 {
     struct learner *learner = &site->learner;
     const uint32_t type = site->task.fed_task.type;
-    /* The other tasks come after the training of their round. */
-    int err =
-        learner_check_weights(learner, (uint64_t)site->task.fed_task.round + (type != TASK_TRAIN));
+    const uint64_t rounds = (uint64_t)site->task.fed_task.round + (type != TASK_TRAIN);
+    /* Calibration takes the best weights, which need not be those that a resumed run starts at. */
+    int err = type == TASK_CALIBRATE ? 0 : learner_check_weights(learner, rounds);
 
     if (err == 0 && !learner->engine.replica)
         err = learner_preprocess(learner, site->schema.bytes, site->schema.len);

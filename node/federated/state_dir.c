@@ -116,6 +116,29 @@ int state_dir_read_group(struct membership *out, const char *name, const char *s
     return is_intact ? 0 : fail(path, "damaged; expected lines like 'b: a b c'", why, cap);
 }
 
+static bool is_modified_after(const char *path, struct timespec then)
+{
+    struct stat info;
+
+    return stat(path, &info) == 0 &&
+           (info.st_mtim.tv_sec > then.tv_sec ||
+            (info.st_mtim.tv_sec == then.tv_sec && info.st_mtim.tv_nsec > then.tv_nsec));
+}
+
+bool state_dir_has_unsketched_change(const struct offer *offer, const char *name)
+{
+    const struct offer_files *files = &offer->files[BODY_TRAIN];
+    char rows_path[STATE_PATH_MAX], group_path[STATE_PATH_MAX];
+    struct stat group;
+
+    state_dir_path(STATE_ROWS, name, rows_path);
+    state_dir_path(STATE_GROUP, name, group_path);
+    if (access(rows_path, F_OK) == 0 || stat(group_path, &group) < 0)
+        return false;
+    return is_modified_after(files->samples, group.st_mtim) ||
+           is_modified_after(files->answers, group.st_mtim);
+}
+
 static int visit_file(const char *name, state_dir_visitor *visit, void *context, char *why,
                       size_t cap)
 {

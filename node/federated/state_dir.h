@@ -43,6 +43,10 @@ struct membership {
 int state_dir_read_group(struct membership *out, const char *name, const char *site, char *why,
                          size_t cap);
 
+/* Whether the offered file has a group from a release that kept no sketches, and was modified after
+ * that was recorded. */
+bool state_dir_has_unsketched_change(const struct offer *offer, const char *name);
+
 typedef int state_dir_visitor(void *context, const char *name, const struct row_sketch *sketch);
 
 /* Calls `visit` for every sketch of every file, and stops with its result if that is negative. */

@@ -4,17 +4,23 @@
 import csv
 import json
 import os
+import pathlib
 import pty
 import re
 import select
+import shutil
 import signal
 import struct
 import subprocess
+import sys
 import zlib
 
 import numpy as np
 from gradwire import (ENDLESS, NODE, PATIENCE, Place, check, finish, listen, main, make_set, more_steps, node_rows,
                       one_line, steps_done, wait_for, wait_until)
+
+sys.path.append(str(pathlib.Path(__file__).parents[1] / "compat"))
+from unfinished import reseal_run, xxh3  # noqa: E402
 
 SECURE = ("--set", "train.federated.aggregation=secure")
 ANY_SUM = ("--require-secure", "1")
@@ -257,6 +263,147 @@ def log_targets():
         check(place.summary("run")["stopped_early"], str(place.summary("run")))
         total = sum(map(float, predictions(place, "run", "site.csv")))
         check(abs(total / cost.sum() - 1) < 1e-3, f"the predictions add up to {total}, not {cost.sum()}")
+
+
+def replace_best_weights(checkpoint, best_hash, last_hash):
+    """With the last weights, and so that the checkpoint stays valid."""
+    state = (checkpoint / "state.json").read_bytes().replace(best_hash.encode(), last_hash.encode())
+    last_weights = (checkpoint / "weights.safetensors").read_bytes()
+    listed = "".join((checkpoint / "MANIFEST").read_text().splitlines(keepends=True)[:-1])
+    for name, content in (("best.safetensors", last_weights), ("state.json", state)):
+        listed = listed.replace(xxh3((checkpoint / name).read_bytes()), xxh3(content))
+        (checkpoint / name).write_bytes(content)
+    (checkpoint / "MANIFEST").write_text(f"{listed}{xxh3(listed.encode())} {len(listed)} MANIFEST\n")
+
+
+def calibrates_after_the_last_round():
+    """A run that has lost its sites just before calibration resumes with nothing else left to do."""
+    rng = np.random.default_rng(5)
+    with Place(train=1, test=1, epochs=ENDLESS, batch=16, optimizer={"name": "adam", "lr": 0.3}) as place:
+        x = rng.normal(size=200)
+        cost = np.exp(3 + x + rng.normal(size=200))
+        (place.path / "site.csv").write_text("x,cost\n" + "".join(f"{a},{b}\n" for a, b in zip(x, cost, strict=True)))
+        (place.path / "template.csv").write_text("x,cost\n1.5,1000\n2.5,2000\n")
+        configure(place, linear([1], 1, "mse"),
+                  {"train": {"table": "template.csv", "target": "cost"}, "columns": {"log": ["cost"]}},
+                  stop={"metric": "test_loss", "patience": 10000, "min_delta": 1000}, checkpoint_every=1)
+        share_key(place)
+        offer = "site.csv --offer-test site.csv"
+        run, port = listen(place, "run", 1, paced=True)
+
+        def resume(out):
+            run = place.coordinator("resume", out, "--listen", f"127.0.0.1:{port}")
+            wait_for(run, "0/1 nodes joined")
+            return run
+
+        def run_hash():
+            shown = finish(place.node(port, "--doctor", *ANY_SUM, "--offer", *offer.split()))[0]
+            return re.search("run hash: ([0-9a-f]{64})", shown)[1]
+
+        def resumed_hash(out):
+            run = resume(out)
+            found = run_hash()
+            run.terminate()
+            finish(run, 4)
+            return found
+
+        node, = join(place, port, [f"{offer} --approve {run_hash()}"])
+        steps_done(place, "run", 3)
+        run.terminate()
+        finish(run, 4)
+        finish(node)
+        saved, = place.path.glob("state/gradwire/saved-*")
+        check(resumed_hash("run") in saved.read_text(), "the site was not told the hash with the best weights")
+        shutil.copytree(place.path / "run", place.path / "edited")
+        first, *_, last = (step["weights_xxh3"] for step in place.steps("run"))
+        replace_best_weights(max(place.path.glob("edited/ckpt-*")), first, last)
+        check(resumed_hash("edited") not in saved.read_text(), "the approval covers edited best weights")
+        config = json.loads((place.path / "run/config.json").read_text())
+        config["train"]["epochs"] = len(place.steps("run"))
+        (place.path / "run/config.json").write_text(json.dumps(config))
+        reseal_run(place.path / "run")
+        run = resume("run")
+        finish(join(place, port, [offer])[0])
+        finish(run)
+        check(place.summary("run")["best_step"] == 1, str(place.summary("run")))
+        total = sum(map(float, predictions(place, "run", "site.csv")))
+        check(abs(total / cost.sum() - 1) < 1e-3, f"the predictions add up to {total}, not {cost.sum()}")
+
+
+def refusals_of_pooled_runs():
+    """A site declines what a run on its rows refuses, and tells the coordinator none of its values."""
+    steps = np.arange(40)
+    bounded = {"input": [1], "layers": [{"dense": 1}, "sigmoid"], "loss": "mse"}
+    plain, basic = linear([1], 1, "mse"), {"columns": {"encoding": "basic"}}
+    cases = ((bounded, {}, steps, 777 + steps, "can only be 0 to 1, but its values are 777"),
+             (bounded, {"columns": {"log": ["y"]}}, steps, 777 * 1.3**steps, "data.columns.log rescales the targets"),
+             (plain, {"normalize": {"scale": 1e-4}}, 777 + steps, steps, "almost constant.* 777 to"),
+             (plain, basic, 7770000000.5 + steps, steps, "column 'x' .*differ too little"),
+             (plain, basic, steps, 7770000000.5 + steps, "column 'y' .*differ too little"))
+    with Place(train=1, test=1, epochs=1) as place:
+        def write(name, x, y):
+            (place.path / name).write_text("x,y\n" + "".join(f"{a},{b}\n" for a, b in zip(x, y, strict=True)))
+
+        def declines(out, message):
+            run, port = listen(place, out, 1)
+            one_line(finish(join(place, port, ["site.csv"])[0], 3)[1], message)
+            reason = wait_for(run, "reason=.*see the node's log.*")[0]
+            check("777" not in reason, reason)
+            run.kill()
+
+        write("template.csv", [0.25, 0.5], [0.25, 0.5])
+        for idx, (model, data, x, y, message) in enumerate(cases):
+            write("site.csv", x, y)
+            place.config = {"model": model, "data": {"train": {"table": "site.csv", "target": "y"}, **data},
+                            "train": {"epochs": 1}}
+            place.write()
+            one_line(place.train(f"pooled{idx}", "--standalone", 0, expect=2)[1], message)
+            configure(place, model, {"train": {"table": "template.csv", "target": "y"}, **data})
+            declines(f"sites{idx}", message)
+
+        # A pooled run would subtract an offset from these numbers, which the template must supply.
+        write("site.csv", 7770000000.5 + 1000 * steps, steps)
+        configure(place, plain, {"train": {"table": "template.csv", "target": "y"}})
+        declines("uncentered", "template needs two numbers like these")
+        write("template.csv", [7770000000.5, 7770000001.5], [0.25, 0.5])
+        federate(place, "centered", ["site.csv"])
+        check(preprocessing(place, "centered")["columns"][0]["offset"] == 7770000000.5, "the column has no offset")
+        write("site.csv", steps, steps)
+        declines("far", "template needs two numbers like these")
+
+
+def drops_leaves_of_one():
+    """18 samples make two batches of 9, each of which would end in a leaf of one sample."""
+    with Place(train=1, test=1, epochs=1, batch=16, leaf=8) as place:
+        configure(place, {"input": [1], "layers": ["batch_norm", {"dense": 2}], "loss": "cross_entropy"})
+        for count in (18, 20):
+            np.savez(place.path / f"{count}.npz", x=np.arange(count, dtype="f4")[:, None], y=np.arange(count) % 2)
+        for out, count, words, used in (("dropped", 18, (), 16), ("whole", 20, (), 20),
+                                        ("kept", 18, ("--set", "train.drop_last=false"), 18)):
+            federate(place, out, [f"{count}.npz"], *words)
+            check(place.steps(out)[0]["samples"] == used, f"{out}: {place.steps(out)}")
+        check("drop_last" not in (place.path / "dropped/config.json").read_text(), "a resumed run would keep them")
+        finish(place.coordinator("train", "run.json", "--out", "dropped", "--nodes", 1, "--resume"))
+
+
+def changed_before_the_upgrade():
+    """Release 0.9.0 recorded a site's group, but no sketch of its rows."""
+    with Place(train=1, test=1, epochs=1) as place:
+        configure(place, federated={"aggregation": "secure"})
+        place.config["cluster"] = {"min_nodes": 2}
+        place.write()
+        offers = [f"{shard} --require-secure 2" for shard in shards(place, 2)]
+        for out in ("first", "unchanged"):
+            federate(place, out, offers)
+            for record in place.path.glob("state/gradwire/rows-*"):
+                record.unlink()
+        (place.path / "s0-labels.gz").touch()
+        run, port = listen(place, "changed", 2)
+        error = finish(join(place, port, offers[:1])[0], 3)[1]
+        one_line(error, "modified after an earlier release")
+        subprocess.run(re.search("take part again after: (.*)", error)[1], shell=True, check=True)
+        for process in (*join(place, port, offers), run):
+            finish(process)
 
 
 def write_png(path, pixels):
@@ -692,4 +839,6 @@ if __name__ == "__main__":
                                            secure_batch_norm, early_stopping_follows_the_test_samples,
                                            fixed_groups, a_group_outlives_the_other, approval,
                                            approval_of_frozen_layers, private_by_default, asks_at_a_terminal,
-                                           resumes_with_groups_of_one, unchecked_tables, log_targets, deep_images)})
+                                           resumes_with_groups_of_one, unchecked_tables, log_targets, deep_images,
+                                           calibrates_after_the_last_round, refusals_of_pooled_runs,
+                                           drops_leaves_of_one, changed_before_the_upgrade)})

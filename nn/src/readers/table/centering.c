@@ -38,8 +38,8 @@ bool nn_centering_is_narrow(const struct frame *frame, size_t idx)
     return range.low <= range.high;
 }
 
-/* Sets *out only if a float would round one of the numbers. */
-static int measure_rounded(const struct frame *frame, size_t idx, struct range *out)
+/* Sets *out only if a float would round one of the numbers, after the offset is subtracted. */
+static int measure_rounded(const struct frame *frame, size_t idx, double offset, struct range *out)
 {
     struct frame_walk walk = nn_frame_walk(frame);
     struct range range = {HUGE_VAL, -HUGE_VAL};
@@ -52,11 +52,17 @@ static int measure_rounded(const struct frame *frame, size_t idx, struct range *
             continue;
         const double value = nn_frame_number(frame, &walk.record, idx);
         widen(&range, value);
-        is_rounded |= value != (double)cell;
+        is_rounded |= value - offset != (double)cell;
     }
     if (is_rounded)
         *out = range;
     return nn_frame_end(&walk);
+}
+
+static bool may_have_offset(const struct load *load, const struct schema_column *column)
+{
+    return load->schema->is_robust && column && column->role != ROLE_ANSWER &&
+           !column->has_sentinel && column->log_unit == 0;
 }
 
 int nn_centering_fit(struct schema_column *fitted, struct frame *frame, size_t idx)
@@ -68,11 +74,10 @@ int nn_centering_fit(struct schema_column *fitted, struct frame *frame, size_t i
     if (load->options->csv.is_unchecked || column->type != COLUMN_NUMBER || !column->is_rounded ||
         !nn_centering_is_narrow(frame, idx))
         return NN_OK;
-    const int err = measure_rounded(frame, idx, &range);
+    const int err = measure_rounded(frame, idx, 0, &range);
     if (err || range.high - range.low <= noise * fabs(range.low))
         return err;
-    if (load->fit->is_robust && !column->is_answer && !fitted->has_sentinel &&
-        fitted->log_unit == 0) {
+    if (may_have_offset(load, fitted)) {
         fitted->offset = range.low;
         return nn_centering_apply(fitted, frame, idx);
     }
@@ -100,4 +105,30 @@ int nn_centering_apply(const struct schema_column *trained, struct frame *frame,
             *cell = (float)(nn_frame_number(frame, &walk.record, idx) - trained->offset);
     }
     return nn_frame_end(&walk);
+}
+
+int nn_centering_check(const struct schema_column *trained, const struct frame *frame, size_t idx)
+{
+    const struct load *load = frame->load;
+    const struct frame_column *column = &frame->columns[idx];
+    const double offset = trained ? trained->offset : 0;
+    const bool is_centered_if_pooled = may_have_offset(load, trained);
+    struct range range = {0, 0};
+
+    if (load->options->csv.is_unchecked || column->type != COLUMN_NUMBER ||
+        (!column->is_rounded && offset == 0) || !nn_centering_is_narrow(frame, idx))
+        return NN_OK;
+    const int err = measure_rounded(frame, idx, offset, &range);
+    const struct range shifted = {range.low - offset, range.high - offset};
+
+    if (err || range.high - range.low <= noise * fabs(range.low) ||
+        !(is_centered_if_pooled || is_narrow(shifted, STEPS_HOPELESS)))
+        return err;
+    return nn_load_fail(
+        load,
+        "the numbers in column '%.60s' (%.15g to %.15g) differ too little for "
+        "float32; %s, unless those of other sites lie far away (then set data.csv.check to false)",
+        nn_frame_name(frame, idx), range.low, range.high,
+        is_centered_if_pooled ? "the run's template needs two numbers like these"
+                              : "all sites must subtract the same number from them");
 }

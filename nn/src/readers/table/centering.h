@@ -19,4 +19,9 @@ int nn_centering_fit(struct schema_column *fitted, struct frame *frame, size_t i
 /* Subtracts the offset, if there is one, from the cells of that column. */
 int nn_centering_apply(const struct schema_column *trained, struct frame *frame, size_t idx);
 
+/* For a site's column, after its offset is subtracted.  That comes from the run's template, so it
+ * refuses the column wherever nn_centering_fit would center or refuse it.  `trained` may be NULL.
+ */
+int nn_centering_check(const struct schema_column *trained, const struct frame *frame, size_t idx);
+
 #endif

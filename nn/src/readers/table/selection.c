@@ -462,6 +462,7 @@ static void match_all(struct selection *selection, struct frame *frame)
 /* Gives the parsed cells the spellings and offsets of the training data. */
 static int follow_training(const struct selection *selection, struct frame *frame)
 {
+    const bool is_site = frame->load->mismatch && !frame->load->source->is_test;
     int err = NN_OK;
 
     if (frame->load->source->answers == NN_LABELS)
@@ -473,7 +474,11 @@ static int follow_training(const struct selection *selection, struct frame *fram
             err = nn_spellings_match(frame, feature->column, feature->categories);
         else if (feature->trained)
             err = nn_centering_apply(feature->trained, frame, feature->column);
+        if (!err && is_site)
+            err = nn_centering_check(feature->trained, frame, feature->column);
     }
+    for (size_t i = 0; !err && is_site && i < selection->answer_count; i++)
+        err = nn_centering_check(NULL, frame, selection->answers[i]);
     return err;
 }
 

@@ -1,12 +1,10 @@
 /* SPDX-License-Identifier: MIT */
-#include <coordinator/setup/reachability.h>
+#include <train/reachability.h>
 
 #include <cluster/util/text.h>
-#include <coordinator/setup/datasets.h>
-#include <coordinator/setup/messages.h>
-#include <coordinator/setup/output_range.h>
-#include <coordinator/setup/template.h>
 #include <nn/internal/target_rows.h>
+#include <train/loading.h>
+#include <train/output_range.h>
 
 #include <math.h>
 #include <stdlib.h>
@@ -103,7 +101,7 @@ struct tally {
 };
 
 struct survey {
-    const struct setup *setup;
+    const struct reachability_case *run;
     size_t outputs;
     uint64_t samples;      /* that are read */
     struct tally *tallies; /* (outputs) */
@@ -113,7 +111,7 @@ struct survey {
 
 static void read_row(const struct survey *survey, uint64_t idx)
 {
-    const struct nn_dataset *train = survey->setup->train;
+    const struct nn_dataset *train = survey->run->train;
     const uint64_t id = nn_order(0, 0, nn_dataset_count(train), idx);
 
     nn_dataset_gather_targets(train, &id, 1, survey->row);
@@ -169,7 +167,7 @@ static struct range restore(const struct survey *survey, size_t output, struct r
 
     for (size_t i = 0; i < 2; i++) {
         survey->row[output] = (float)*ends[i];
-        nn_schema_restore_truth(survey->setup->schema, survey->row, output + 1);
+        nn_schema_restore_truth(survey->run->schema, survey->row, output + 1);
         *ends[i] = (double)survey->row[output];
     }
     return range;
@@ -177,19 +175,19 @@ static struct range restore(const struct survey *survey, size_t output, struct r
 
 static void describe_target(struct finding *out, const struct survey *survey, size_t output)
 {
-    const struct setup *setup = survey->setup;
+    const struct reachability_case *run = survey->run;
     const struct tally *tally = &survey->tallies[output];
     const struct range seen = restore(survey, output, tally->seen);
     char name[CONFIG_TEXT_MAX], reachable[CONFIG_TEXT_MAX];
     const char *reason = "";
 
-    if (nn_model_loss(setup->model) == NN_BCE)
+    if (nn_model_loss(run->model) == NN_BCE)
         reason = ": the loss bce applies the sigmoid itself";
-    else if (nn_schema_scales_targets(setup->schema))
+    else if (nn_schema_scales_targets(run->schema))
         reason = ": data.standardize centers the targets on 0";
-    else if (nn_schema_has_log_targets(setup->schema))
+    else if (nn_schema_has_log_targets(run->schema))
         reason = ": data.columns.log rescales the targets";
-    datasets_target_name(setup, output, name);
+    loading_target_name(run->schema, run->model, run->arrays, output, name);
     text_format(out->problem, sizeof out->problem,
                 "predictions of target %.40s can only be %s, but its values are %.3g to %.3g%s",
                 name, show(restore(survey, output, tally->reachable), reachable), seen.low,
@@ -216,11 +214,11 @@ static void judge(struct finding *out, const struct survey *survey,
 }
 
 static void check_targets(struct finding *out, const struct output_ranges *ranges,
-                          const struct setup *setup)
+                          const struct reachability_case *run)
 {
-    const size_t outputs = nn_model_outputs(setup->model);
-    const uint64_t count = nn_dataset_count(setup->train), most = TARGETS_READ_MAX / outputs + 1;
-    struct survey survey = {.setup = setup,
+    const size_t outputs = nn_model_outputs(run->model);
+    const uint64_t count = nn_dataset_count(run->train), most = TARGETS_READ_MAX / outputs + 1;
+    struct survey survey = {.run = run,
                             .outputs = outputs,
                             .samples = count < most ? count : most,
                             .tallies = calloc(outputs, sizeof *survey.tallies),
@@ -242,40 +240,40 @@ static void check_targets(struct finding *out, const struct output_ranges *range
 /* ---------- the refusal ---------- */
 
 static void find_problem(struct finding *out, const struct output_ranges *ranges,
-                         const struct setup *setup)
+                         const struct reachability_case *run)
 {
-    const enum nn_loss_kind loss = nn_model_loss(setup->model);
-    const bool has_targets = setup->is_federated ? template_has_targets(setup)
-                                                 : config_has_targets(&setup->config.data.train);
+    const enum nn_loss_kind loss = nn_model_loss(run->model);
     const struct range zero_to_one = {0, 1};
 
     if (loss == NN_CROSS_ENTROPY) {
         check_logits(out, ranges);
-    } else if (has_targets && setup->train) {
-        check_targets(out, ranges, setup);
+    } else if (run->has_targets && run->train) {
+        check_targets(out, ranges, run);
     } else if (loss == NN_BCE) {
         check_span(out, ranges, zero_to_one, ": the loss bce applies the sigmoid itself");
-    } else if (!has_targets) {
+    } else if (!run->has_targets) {
         check_span(out, ranges, zero_to_one, ", but labels count as targets of 0 and 1");
-    } else if (nn_schema_scales_targets(setup->schema)) {
+    } else if (nn_schema_scales_targets(run->schema)) {
         check_span(out, ranges, (struct range){-standardized_reach, standardized_reach},
                    ", but data.standardize gives the targets the mean 0 and the deviation 1");
     }
 }
 
-static int refuse(struct setup *setup, const struct finding *finding)
+static int refuse(const struct nn_model *model, const struct finding *finding,
+                  struct nn_error *error)
 {
-    char layers[LAYERS_TEXT_MAX] = "", text[sizeof setup->notes.lines[0].text];
+    char layers[LAYERS_TEXT_MAX] = "";
     uint32_t count = 0;
 
-    for (uint32_t i = 0; i < nn_model_layers(setup->model); i++) {
+    for (uint32_t i = 0; i < nn_model_layers(model); i++) {
         if (finding->is_cause[i])
             text_append(layers, sizeof layers, "%s%s (layer %u)", count++ > 0 ? " and " : "",
-                        nn_model_layer(setup->model, i).kind, i);
+                        nn_model_layer(model, i).kind, i);
     }
-    text_format(text, sizeof text, "because of %s, %s; remove %s from model.layers", layers,
-                finding->problem, count > 1 ? "these layers" : "that layer");
-    return setup_refuse(setup, "model.layers", text);
+    text_format(error->key, sizeof error->key, "model.layers");
+    text_format(error->text, sizeof error->text, "because of %s, %s; remove %s from model.layers",
+                layers, finding->problem, count > 1 ? "these layers" : "that layer");
+    return -1;
 }
 
 /* Normalizing a single value leaves only the layer's bias. */
@@ -295,15 +293,15 @@ static void check_erased_output(struct finding *out, const struct nn_model *mode
     }
 }
 
-int reachability_check(struct setup *setup)
+int reachability_check(const struct reachability_case *run, struct nn_error *error)
 {
     struct output_ranges ranges;
     struct finding finding = {.problem = ""};
 
-    output_ranges_init(&ranges, setup->model);
+    output_ranges_init(&ranges, run->model);
     if (output_ranges_are_bounded(&ranges))
-        find_problem(&finding, &ranges, setup);
+        find_problem(&finding, &ranges, run);
     if (!finding.problem[0])
-        check_erased_output(&finding, setup->model);
-    return finding.problem[0] ? refuse(setup, &finding) : 0;
+        check_erased_output(&finding, run->model);
+    return finding.problem[0] ? refuse(run->model, &finding, error) : 0;
 }

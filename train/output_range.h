@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#ifndef COORDINATOR_SETUP_OUTPUT_RANGE_H
-#define COORDINATOR_SETUP_OUTPUT_RANGE_H
+#ifndef TRAIN_OUTPUT_RANGE_H
+#define TRAIN_OUTPUT_RANGE_H
 
 /* The values that a model's outputs can take in inference, whatever its weights and inputs are.  A
  * last softmax or sigmoid that is part of the loss does not count. */

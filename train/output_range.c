@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* Interval arithmetic over the layers.  A range may be too wide, but is never too narrow. */
-#include <coordinator/setup/output_range.h>
+#include <train/output_range.h>
 
 #include <math.h>
 
