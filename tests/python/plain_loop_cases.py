@@ -26,9 +26,28 @@ LOSSES = (
     "divergence",
     "two means",
     "each sample",
+    "weighted tasks",
+    "filled vector",
+    "rows of tokens",
+    "columns of tokens",
+    "learned columns",
+    "time first",
+    "mean of means",
+    "divided twice",
+    "mean of each sample",
 )
 # Whether these add up depends on the job, so it may be refused.
-DOUBTFUL_LOSSES = ("root", "dice", "labels and samples", "sum and mean", "scaled sum", "fixed divisor", "reciprocal")
+DOUBTFUL_LOSSES = (
+    "root",
+    "dice",
+    "labels and samples",
+    "sum and mean",
+    "scaled sum",
+    "fixed divisor",
+    "reciprocal",
+    "sum and penalty",
+    "divided penalty",
+)
 # The script makes these changes to the gradient after the backward pass.
 CHANGES = ("mask", "decay")
 DOUBTFUL_CHANGES = ("clip by norm", "clip by value", "adaptive clipping", "clip one layer", "largest only")

@@ -27,6 +27,14 @@ EPOCHS, ROUND = 2, len(LOSSES + DOUBTFUL_LOSSES)
 sgd = functools.partial(torch.optim.SGD, lr=0.05, momentum=0.5)  # Unlike Adam, it shows a wrong scale.
 
 
+def filled(losses):
+    vector = torch.zeros(len(losses))
+    for index, loss in enumerate(losses):
+        vector[index] += loss
+    vector[0] *= 0.5
+    return vector
+
+
 def loss_of(job, outputs, targets, parameters=()):
     """Split takes one tensor of targets, so that has the labels and then the values."""
     tokens, values = targets[:, :2].long(), targets[:, 2:]
@@ -34,6 +42,9 @@ def loss_of(job, outputs, targets, parameters=()):
     weight = None if job.class_weights is None else torch.from_numpy(job.class_weights)
     reduced = {"reduction": job.reduction}
     cross_entropy = functools.partial(functional.cross_entropy, weight=weight, label_smoothing=job.smoothing)
+    tasks, of_tokens = (squares.mean(), outputs.abs().mean()), squares.repeat(7, 1)
+    penalty = sum(0.1 * each.square().sum() for each in parameters)
+    learned = parameters[-1].exp() if parameters else 2
     losses = {
         "cross entropy": lambda: cross_entropy(outputs, labels, **reduced),
         "tokens": lambda: cross_entropy(torch.stack([outputs, -outputs], 2), tokens, **reduced),
@@ -55,6 +66,17 @@ def loss_of(job, outputs, targets, parameters=()):
         "divergence": lambda: functional.kl_div(outputs.log_softmax(1), values.softmax(1), reduction="batchmean"),
         "two means": lambda: (squares.mean() + functional.cross_entropy(outputs, values.argmax(1))) / 2,
         "each sample": lambda: torch.stack([row.sum() for row in squares]).mean(),
+        "weighted tasks": lambda: (torch.tensor([0.3, 2]) * torch.stack(tasks)).sum(),
+        "filled vector": lambda: filled(tasks).sum(),
+        "rows of tokens": lambda: of_tokens.sum(1).mean(),
+        "columns of tokens": lambda: of_tokens.mean(0).sum(),
+        "learned columns": lambda: (learned * squares.mean(0)).sum(),
+        "time first": lambda: squares.T.sum(0).mean() + squares.T.mean(0).mean(),
+        "mean of means": lambda: squares.mean(0).mean(),
+        "divided twice": lambda: squares.sum() / 20 / len(labels),
+        "mean of each sample": lambda: torch.stack([row.mean() for row in squares]).mean(),
+        "sum and penalty": lambda: squares.sum() + penalty,
+        "divided penalty": lambda: (squares.sum() + penalty) / len(labels),
         "root": lambda: squares.mean().sqrt(),
         "dice": lambda: 1 - (outputs.sigmoid() * mask).sum() / (outputs.sigmoid().sum() + mask.sum()),
         "labels and samples": lambda: cross_entropy(outputs, labels) + squares.mean(),
@@ -143,6 +165,18 @@ def elastic(job, **options):
     return model.state_dict()
 
 
+def compiled(job):
+    """The backend rewrites the graphs as the default one does, but needs no C++ compiler."""
+    torch.compiler.reset()
+    model = network(job.weights)
+    loss = torch.compile(lambda x, y: loss_of(job, model(x), y), backend="aot_eager_decomp_partition")
+    with Elastic(model, sgd(model.parameters()), clip=job.clip, checkpoint=False, progress=False) as run:
+        for inputs, targets in run.batches(data_of(job), **loop_of(job)):
+            loss(inputs, targets).backward()
+            run.step()
+    return model.state_dict()
+
+
 def split(job):
     model, path = network(job.weights), None
     if job.saved:
@@ -210,6 +244,18 @@ class Many(Case):
     @forked
     def test_split(self):
         self.check_split(range(2, 4 * ROUND))
+
+    @forked
+    def test_compiled_losses(self):
+        job = indexed(generate(0))._replace(saved=None, change=None, reduction="mean", smoothing=0.0, micro_batch=4)
+        weighted = job._replace(class_weights=np.float32([0.1, 1, 5, 2]))
+        jobs = [weighted, weighted._replace(loss="tokens", smoothing=0.1), job._replace(class_weights=None)]
+        self.check(compiled, jobs + [job._replace(loss=loss) for loss in ("masked quotient", "two means")])
+
+    @forked
+    def test_an_axis_may_have_the_size_of_a_micro_batch(self):
+        job = indexed(generate(0))._replace(saved=None, change=None, batch=11, micro_batch=CLASSES)
+        self.check(elastic, [job._replace(loss=loss) for loss in LOSSES])
 
     def test_a_group(self):
         self.check_group(range(2 * ROUND))

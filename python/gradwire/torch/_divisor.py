@@ -6,8 +6,8 @@ autograd graph shows them, whatever function has computed them. Reading that tak
 TorchFunctionMode would slow down every operation of the model.
 
 Sums add up, and means are weighted by their *counts*. A micro-batch has only one gradient, so its terms must all be
-sums, or all be means whose counts keep their proportions. A penalty on the weights alone is no term, since every
-weighted mean leaves it as it is.
+sums, or all be means whose counts keep their proportions. A penalty on the weights alone has no count, since every
+weighted mean leaves it as it is. Beside a sum, it would be added once for each micro-batch.
 """
 
 import enum
@@ -20,6 +20,7 @@ import torch
 from torch import Tensor, nn
 from torch.autograd.function import BackwardCFunction
 
+from ._compiled_divisor import compiled_divisors
 from ._internals import saved_by, shape_made_by
 from ._staging import Download
 
@@ -28,12 +29,15 @@ Node = Any  # of an autograd graph
 _MEAN, _SUM = 1, 2  # the values of a loss function's `reduction` in its node
 _DEPTH_MAX = 100
 _CHAIN_MAX = 8  # nodes between two partial reductions
+_WEIGHTLESS = 1e-12  # a count that only has to keep its proportion to the others
 _ADDITIONS = ("Add", "Sub", "Rsub", "Neg", "Where", "NanToNum", "ToCopy", "Clone", "Alias", "View", "Squeeze")
+_GATHERING = ("Stack", "Cat", "CopySlices", "Copy", "Fill", "Expand", "Unsqueeze", "Mul", "Div", *_ADDITIONS)
 _ACROSS_SAMPLES = ("LinalgVectorNorm", "Norm", "Max", "Min", "Median", "Std", "Var", "Logsumexp")
 _WITH_SAMPLES = ("Addmm", "Convolution", "Embedding", "EmbeddingBag", "Index", "IndexSelect", "NllLoss")
 
 _COUPLED = "the loss is not linear in a mean or sum over the samples, as with a root, a norm or a Dice ratio"
 _MIXED = "the loss has both a sum and a mean over the samples"
+_PENALIZED = "the loss adds a penalty on the weights to a sum over the samples"
 _SCALED = "the loss is a sum times a number that may or may not follow from the number of samples"
 _UNEVEN = "the loss adds means over different things, such as weighted or ignored labels and samples"
 
@@ -42,8 +46,10 @@ class _Kind(enum.Enum):
     MEAN = enum.auto()
     QUOTIENT = enum.auto()  # a sum that the script has divided; several such sums may share one count
     SUM = enum.auto()
-    UNKNOWN = enum.auto()  # as from torch.compile; it is taken for a mean over the samples
+    UNKNOWN = enum.auto()  # as from a custom function; it is taken for a mean over the samples
     COUPLED = enum.auto()
+    PENALTY = enum.auto()  # on the weights alone
+    PENALIZED = enum.auto()  # a penalty that has been divided by the samples together with a sum
     ZERO = enum.auto()  # a guard against the mean of nothing
 
 
@@ -97,6 +103,10 @@ def _without_smoothing(node: Node) -> Node:
     return likelihood if math.isclose(kept + spread * shape[min(1, len(shape) - 1)], 1) else node
 
 
+def _of_samples(terms: list[_Term]) -> list[_Term]:
+    return [term for term in terms if term.kind != _Kind.PENALTY]
+
+
 class Divisors:
     """Reads the micro-batches of one loop, or of one step, and compares each with the earlier ones."""
 
@@ -138,23 +148,56 @@ class Divisors:
             if not isinstance(divisor, Tensor) or (divisor.numel() == 1 and not divisor.requires_grad):
                 return self._divided([_Term(_Kind.SUM, shape=shape)], divisor)
         for _ in range(_CHAIN_MAX):
-            if inner in self._outputs or not (inputs := _inputs(inner)):
+            inputs = [] if inner in self._outputs or _name(inner) in _WITH_SAMPLES else _inputs(inner)
+            if len(inputs) > 1:
+                inputs = [each for each in inputs if self._has_samples(each[0])]
+            if not inputs:
                 break
             before = inputs[0][1]
-            if type(inner).__name__ in ("MeanBackward1", "SumBackward1") and self._samples in before:
-                axes = [(axis - (axis >> 63 << 64)) % len(before) for axis in saved_by(inner, "dim") or ()]  # unsigned
-                if before.index(self._samples) in axes:
-                    name, shape = _name(inner), before
-            if before != shape_made_by(inner, 0):
+            if type(inner).__name__ in ("MeanBackward1", "SumBackward1") and self._removes_samples(inner, node):
+                return [_Term(_Kind.SUM, shape=before) if _name(inner) == "Sum" else _Term(_Kind.MEAN, self._samples)]
+            if math.prod(before) != math.prod(shape_made_by(inner, 0)):
                 break
             inner = inputs[0][0]
         return [_Term(_Kind.SUM, shape=shape) if name == "Sum" else _Term(_Kind.MEAN, math.prod(shape))]
+
+    def _removes_samples(self, partial: Node, last: Node) -> bool:
+        """Another axis may have their size by chance. The loop's earlier losses then decide, or else it is a mean."""
+        shape, rest = _inputs(partial)[0][1], _inputs(last)[0][1]
+        unsigned = saved_by(partial, "dim") or ()
+        axes = [(axis - (axis >> 63 << 64)) % len(shape) for axis in unsigned if shape]
+        if _name(partial) == "Sum":
+            return 0 in axes and shape[0] == self._samples and (bool(self._is_sum) or self._samples not in rest)
+        may_be_sum = self._is_sum or (self._is_sum is None and 0 not in axes)
+        if self._samples in rest and (may_be_sum or _name(last) == "Mean"):
+            return False
+        return any(shape[axis] == self._samples for axis in axes) or (0 in axes and shape[0] % self._samples == 0)
+
+    def _gathered(self, start: Node) -> list[tuple[Node, bool]]:
+        """Returns the losses that a vector is made of, if it is, and whether each has been multiplied in there."""
+        pending, seen = [(start, False)], {start}
+        losses: list[tuple[Node, bool]] = []
+        while pending:
+            node, is_scaled = pending.pop()
+            name = _name(node)
+            if name not in _GATHERING or node in self._outputs:
+                if self._has_samples(node):
+                    return []
+                continue
+            for each, shape in _inputs(node):
+                if each not in seen:
+                    (pending if shape else losses).append((each, is_scaled or name in ("Mul", "Div")))
+                seen.add(each)
+        return losses if any(self._has_samples(each) for each, _ in losses) else []
 
     def _term(self, node: Node) -> list[_Term]:
         """Of a node that makes a number from a larger tensor."""
         name, reduction = _name(node), saved_by(node, "reduction")
         if not self._has_samples(node):
-            return []
+            return [_Term(_Kind.PENALTY)]
+        if isinstance(node, BackwardCFunction) and (divisors := compiled_divisors(node)):
+            kind = _Kind.QUOTIENT if len(divisors) == 1 else _Kind.MEAN
+            return [_Term(_Kind.UNKNOWN) if each is None else _Term(kind, 1, (Download(each),)) for each in divisors]
         if name in ("Mean", "Sum"):
             return self._reduction(node)
         if reduction == _MEAN and name.startswith("NllLoss"):
@@ -166,15 +209,15 @@ class Divisors:
 
     def _multiplied(self, terms: list[_Term], number: float | None) -> list[_Term]:
         if number == 0:
-            return [_Term(_Kind.ZERO)]
+            return [_Term(_Kind.ZERO)] if _of_samples(terms) else []
         factor = math.nan if number is None else number
         return [term._replace(factor=(term.factor or 1) * factor) if term.kind == _Kind.SUM else term for term in terms]
 
     def _divided(self, terms: list[_Term], divisor: Any) -> list[_Term]:
-        number = _python_number(divisor)
+        number, has_sum = _python_number(divisor), any(term.kind == _Kind.SUM for term in terms)
         if number is None:
             download = Download(divisor.detach())
-            kinds = {_Kind.SUM: _Kind.QUOTIENT}
+            kinds = {_Kind.SUM: _Kind.QUOTIENT} | ({_Kind.PENALTY: _Kind.PENALIZED} if has_sum else {})
             return [_Term(kinds.get(each.kind, each.kind), each.size, (*each.divisors, download)) for each in terms]
         if not number or (self._is_sum and number <= 2):
             return terms
@@ -184,11 +227,19 @@ class Divisors:
 
         def divide(term: _Term) -> _Term:
             is_count = is_multiple or (_is_size(number, term.shape, self._samples) and not may_be_fixed)
+            # In `x.sum() / steps / samples`, either number may be a multiple of the samples, so both count.
+            size = term.size * number if number % 1 == 0 else term.size
             if term.kind == _Kind.SUM and is_count:
-                return _Term(_Kind.QUOTIENT, number)
+                return _Term(_Kind.QUOTIENT, size)
+            if term.kind == _Kind.QUOTIENT:
+                return term._replace(size=size)
+            if term.kind == _Kind.SUM:
+                return term._replace(size=size, factor=(term.factor or 1) / number)
+            if term.kind == _Kind.PENALTY and is_multiple and has_sum:
+                return _Term(_Kind.PENALIZED)
             if term.kind == _Kind.COUPLED and is_multiple and (number > 1 or len(terms) == 1):
                 return _Term(_Kind.UNKNOWN)  # The script has computed a loss for each sample.
-            return self._multiplied([term], 1 / number)[0]
+            return term
 
         return list(map(divide, terms))
 
@@ -213,12 +264,20 @@ class Divisors:
 
     def _combined(self, node: Node, depth: int) -> list[_Term]:
         name, inputs = _name(node), _inputs(node)
-        if name in ("Mean", "Sum") and _name(inputs[0][0]) == "Stack" and len(inputs[0][1]) == 1:
-            terms = [term for each, _ in _inputs(inputs[0][0]) for term in self._terms_of(each, depth)]
+        if name in ("Mean", "Sum") and len(inputs[0][1]) == 1 and (losses := self._gathered(inputs[0][0])):
+            terms = []
+            for loss, is_scaled in losses:
+                own = self._terms_of(loss, depth)
+                terms += self._multiplied(own, None) if is_scaled else own
+            if name == "Mean" and _name(inputs[0][0]) == "Stack" and len(losses) == self._samples == 1:
+                # The loss may be one of a list of samples or of tasks. That matters only if its count changes.
+                terms.append(_Term(_Kind.MEAN, _WEIGHTLESS))
             return self._divided(terms, inputs[0][1][0]) if name == "Mean" else terms
         if any(shape for _, shape in inputs) or isinstance(node, BackwardCFunction):
             return self._term(node)
         operands = [[] if each is None else self._terms_of(each, depth) for each, _ in node.next_functions]
+        if name in ("Mul", "Div") and any(map(_of_samples, operands)):  # The weights give only a factor.
+            operands = [each if _of_samples(each) else [] for each in operands]
         terms = [term for each in operands for term in each]
         if name in ("Mean", "Sum") or not terms:
             return terms
@@ -226,7 +285,9 @@ class Divisors:
             return self._multiplied(terms, _python_number(saved_by(node, "other" if operands[0] else "self")))
         if name == "Div" and not any(operands[1:]):
             return self._divided(terms, saved_by(node, "other")) if len(inputs) == 1 else self._multiplied(terms, None)
-        return [_Term(_Kind.UNKNOWN if all(term.kind == _Kind.UNKNOWN for term in terms) else _Kind.COUPLED)]
+        if not (kinds := {term.kind for term in _of_samples(terms)}):
+            return terms
+        return [_Term(_Kind.UNKNOWN if kinds == {_Kind.UNKNOWN} else _Kind.COUPLED)]
 
     def add(self, loss: Tensor, *, has_loss_scale: bool = False, outputs: Collection[Node] = ()) -> None:
         """Call it before the loss's backward pass. It does not wait for a device. `outputs` depend on the samples."""
@@ -259,15 +320,17 @@ class Divisors:
         return term if self._is_sum or is_beside_sum or (may_be_sum and not may_be_mean) else None
 
     def _counts(self, terms: Sequence[_Term]) -> list[float]:
-        counts, shared = [], set()
+        counts, shared, largest = [], set(), 0.0
         for term in terms:
             size = self._samples if term.kind == _Kind.UNKNOWN else term.size
-            count = abs(size * math.prod(float(each.result()) for each in term.divisors))
+            divisor = abs(math.prod(float(each.result()) for each in term.divisors))
+            count = size * divisor
+            largest = max(largest, divisor if term.kind == _Kind.QUOTIENT and term.divisors else count)
             if term.kind == _Kind.MEAN or (term.kind, count) not in shared:
                 counts.append(count)
             shared.add((term.kind, count))
         # A script keeps its divisor from being 0 with a minimum of 1, or by adding a little.
-        is_empty = self._values and max(counts) <= 1 and not any(float(each.result()) for each in self._values)
+        is_empty = self._values and largest <= 1 and not any(float(each.result()) for each in self._values)
         return [0.0] * len(counts) if is_empty else counts
 
     def _are_uneven(self, counts: list[float]) -> bool:
@@ -279,13 +342,14 @@ class Divisors:
 
     def result(self, *, passes_are_parts: bool = False) -> Divisor:
         """With `passes_are_parts`, each backward pass may have covered different samples of the micro-batch."""
-        found = [term for term in self._terms if term.kind != _Kind.ZERO]
-        if self._terms and not found:
+        kinds = {term.kind for term in self._terms}
+        found = [term for term in _of_samples(self._terms) if term.kind != _Kind.ZERO]
+        if _Kind.ZERO in kinds and not found:
             return Divisor(is_sum=True) if self._is_sum else Divisor(0)
         if all(term.kind == _Kind.UNKNOWN and not term.divisors for term in found):
             return Divisor(is_sum=bool(self._is_sum))
-        if any(term.kind == _Kind.COUPLED for term in found):
-            return Divisor(objection=_COUPLED)
+        if kinds & {_Kind.COUPLED, _Kind.PENALIZED}:
+            return Divisor(objection=_COUPLED if _Kind.COUPLED in kinds else _PENALIZED)
         is_beside_sum = any(term.kind == _Kind.SUM and term.factor is None for term in found)
         terms = list(filter(None, (self._resolved(term, is_beside_sum=is_beside_sum) for term in found)))
         if len(terms) < len(found):
@@ -295,7 +359,7 @@ class Divisors:
             return Divisor(objection=_MIXED)
         self._is_sum = are_sums.pop()
         if self._is_sum:
-            return Divisor(is_sum=True)
+            return Divisor(is_sum=True, objection=_PENALIZED if _Kind.PENALTY in kinds else "")
         counts = self._counts(terms)
         is_uneven = not (passes_are_parts and self.passes > 1) and self._are_uneven(counts)
         return Divisor(sum(counts), objection=_UNEVEN if is_uneven else "")

@@ -196,6 +196,18 @@ def shape_made_by(node: Any, number: int) -> tuple[int, ...]:
     return (-1,) if metadata.is_nested_tensor else tuple(metadata.shape)
 
 
+def compiled_backward(node_type: type) -> Any:
+    """The FX graph of the backward pass, if torch.compile has made that type of autograd node, or else None."""
+    lazy = getattr(getattr(node_type, "_forward_cls", None), "_lazy_backward_info", None)
+    load_from_cache = getattr(lazy, "bw_module_fn", None)
+    return getattr(load_from_cache() if load_from_cache else getattr(lazy, "bw_module", None), "graph", None)
+
+
+def saved_for_compiled_backward(node: Any) -> list[Any]:
+    """The values of that graph's first inputs."""
+    return [*getattr(node, "symints", ()), *node.saved_tensors, *getattr(node, "_tensors_no_vc_check", ())]
+
+
 def has_step_hooks(optimizer: object) -> bool:
     return any(getattr(optimizer, name, None) for name in ("_optimizer_step_pre_hooks", "_optimizer_step_post_hooks"))
 
