@@ -19,6 +19,7 @@ from gradwire.torch import DiLoCo, Elastic, Split
 from ports import free_port
 from torch import distributed as dist
 from torch import nn
+from torch.distributed.algorithms.ddp_comm_hooks import default_hooks
 
 NEVER_WAIT = """
     ProcessGroup.set_timeout ProcessGroup.get_reconfigure_handle ProcessGroup.getBackendName ProcessGroup.getRank
@@ -64,6 +65,12 @@ def backend(scene, prepare=lambda: dist.group.WORLD):
     scene.silence(pid)
     dist.all_reduce(torch.ones(4))
     return prepared
+
+
+def ddp_with_hook():
+    model = nn.parallel.DistributedDataParallel(network())
+    model.register_comm_hook(None, default_hooks.allreduce_hook)
+    return model
 
 
 def collective(name, *arguments):
@@ -119,6 +126,9 @@ BACKEND = {
     "ProcessGroup.allreduce in the backward pass of DDP": blocking(
         lambda scene: backend(scene, lambda: nn.parallel.DistributedDataParallel(network()))(X).sum(),
         torch.Tensor.backward,
+    ),
+    "ProcessGroup.allreduce in a hook of DDP": blocking(
+        lambda scene: backend(scene, ddp_with_hook)(X).sum(), torch.Tensor.backward
     ),
     "ProcessGroup.shutdown": blocking(backend, lambda _: dist.destroy_process_group()),
     "ProcessGroup.shutdown at exit": blocking(backend, lambda _: time.sleep(60)),

@@ -189,6 +189,20 @@ class BackendTest(unittest.TestCase):
         self.assertEqual(work.result()[0].tolist(), [3] * 4)
 
     @on_ranks((0, 0))
+    def test_a_future_of_a_backward_pass_may_depend_on_later_calls(self, rank):
+        x, received, total, futures = torch.ones(1, requires_grad=True), torch.zeros(1), torch.ones(1), []
+        if rank == 0:
+            x.register_hook(lambda _: futures.append(dist.irecv(received, 1).get_future()))
+            x.register_hook(lambda _: futures.append(dist.all_reduce(total, async_op=True).get_future()))
+            x.sum().backward()
+            self.store.set("returned", "1")
+            self.assertEqual([future.wait()[0].item() for future in futures], [5, 2])
+        else:
+            self.store.wait(["returned"])
+            dist.send(torch.full((1,), 5.0), 0)
+            dist.all_reduce(total)
+
+    @on_ranks((0, 0))
     def test_destroy_finishes_pending_collectives(self, rank):
         group, small, large = dist.new_group(), torch.ones(3), torch.ones(1 << 20)
         if rank == 1:

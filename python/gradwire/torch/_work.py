@@ -3,9 +3,11 @@
 import collections
 import contextlib
 import functools
+import itertools
 import queue
 import sys
 import threading
+import traceback
 from collections.abc import Callable
 from datetime import timedelta
 from types import FrameType
@@ -18,6 +20,8 @@ from .._binding import DTYPES
 from .._communicator import Block, Request
 from ..errors import Error, InputError
 from . import _internals, _staging
+
+_AUTOGRAD = "torch.autograd.graph"  # the module that starts a backward pass
 
 
 class Completer:
@@ -85,7 +89,17 @@ class Completer:
 def _is_hook(caller: FrameType | None) -> bool:
     """Whether Python code runs within a backward pass. DDP's built-in hook is C++, and has no frame of its own."""
     in_backward = _internals.in_backward()
-    return in_backward and caller is not None and caller.f_globals.get("__name__") != "torch.autograd.graph"
+    return in_backward and caller is not None and caller.f_globals.get("__name__") != _AUTOGRAD
+
+
+def _is_ddp(caller: FrameType | None) -> bool:
+    """Whether the caller is DDP's built-in hook, or a communication hook, which has a bucket as its argument."""
+    if not _is_hook(caller):
+        return _internals.in_backward()
+    frames = (frame for frame, _ in traceback.walk_stack(caller))
+    within_pass = itertools.takewhile(lambda frame: frame.f_globals.get("__name__") != _AUTOGRAD, frames)
+    variables = (value for frame in within_pass for value in frame.f_locals.values())
+    return any(type(value) is dist.GradBucket for value in variables)
 
 
 def _is_plain(tensor: Tensor) -> bool:
@@ -221,7 +235,10 @@ class Work(dist.Work):
 
     def get_future(self) -> torch.futures.Future[list[Tensor]]:
         if self._future is None:
-            if _internals.in_backward():  # DDP ends the pass by waiting for its futures, which ignores Ctrl-C.
+            caller = sys._getframe().f_back
+            # DDP ends the pass by waiting for its futures, which ignores Ctrl-C. Any other future may depend on
+            # what this rank does after the pass.
+            if self._completer and _is_ddp(caller):
                 _internals.at_end_of_backward(self._wait_for_requests)
             # With `devices`, PyTorch orders the streams of the future's callbacks and of those who wait for it.
             # DDP crashes on a future failed by set_exception, but handles an exception from a callback.
@@ -229,7 +246,7 @@ class Work(dist.Work):
             self._future = trigger.then(lambda _: self.result())
             job = functools.partial(trigger.set_result, None)
             if self._completer:
-                self._completer.submit(job, _is_hook(sys._getframe().f_back))
+                self._completer.submit(job, _is_hook(caller))
             else:
                 threading.Thread(target=job, name="gradwire-future", daemon=True).start()
         return self._future
