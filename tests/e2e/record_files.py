@@ -173,6 +173,8 @@ def folders():
         place.put(f"{AWKWARD}/part_12.npy", X[:0])
         for stray in ("._part_0.npy", "_SUCCESS", "README.md", "state.json", "part_3.npy.tmp", "old/notes.txt"):
             place.put(f"{AWKWARD}/{stray}", "stray")
+        place.put(f"{AWKWARD}/paths.pkl", pickle.dumps(["a.jpg", "b.jpg"]))
+        place.put(f"{AWKWARD}/labels_1.npy", np.array(["cat", "dog"]))
         place.finds(AWKWARD)
         place.said("13 shards, from part_0.npy to part_12.npy")
         place.said("left out README.md, _SUCCESS, part_3.npy.tmp")
@@ -182,6 +184,11 @@ def folders():
             ("more.fvecs", vecs(X), "seems to have records too, but is not of the shards' kind"),
             ("labels.npy", np.eye(20, dtype="i4"), "seems to have records too"),
             ("more.csv.zst", b"\x28\xb5\x2f\xfd\0\0", "cannot be read and may have records"),
+            ("more.json", str([{"embedding": row} for row in X.tolist()])[:-9], "cannot be read"),
+            ("more.bin", X.astype("f4").tobytes()[80:], "cannot be read"),
+            ("more.pkl", pickle.dumps(X), "cannot be read"),
+            ("more.xlsx", b"PK\3\4\0\0\0", "cannot be read"),
+            ("meta.npy", (place.path / AWKWARD / "part_0.npy").read_bytes()[:-2], "cannot be read"),
         ):
             path = place.path / place.put(f"{AWKWARD}/{name}", content)
             place.search(AWKWARD, expect=2)

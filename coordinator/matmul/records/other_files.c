@@ -3,9 +3,13 @@
 
 #include <coordinator/matmul/records/record_child.h>
 
+#include <fcntl.h>
 #include <fnmatch.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
+
+enum { HEAD_LEN = 1 << 15, TELLING_NUMBERS = 64 };
 
 /* What a table has, in which the reader would have to choose the vectors. */
 struct table_survey {
@@ -88,6 +92,66 @@ static void examine(struct shard *file, const struct input_request *request,
         file->verdict = err == NN_EMISSING ? SHARD_NEEDS_PYTHON : SHARD_UNREADABLE;
 }
 
+/* Does the text have so many numbers in a row, of which one is a fraction? */
+static bool has_number_run(const char *text, size_t count)
+{
+    size_t run = 0;
+    bool has_fraction = false;
+
+    while (*text && !(run >= count && has_fraction)) {
+        const size_t len = strspn(text, "0123456789.+-eE");
+        const bool is_number = strcspn(text, "0123456789") < len;
+
+        if (!is_number && !strchr(" \t\r\n,;", *text))
+            run = 0;
+        has_fraction = (run > 0 && has_fraction) || (is_number && memchr(text, '.', len));
+        run += is_number;
+        text += len > 0 ? len : 1;
+    }
+    return run >= count && has_fraction;
+}
+
+static bool has_bytes(const char *head, size_t len, const char *bytes)
+{
+    return memmem(head, len, bytes, strlen(bytes)) != NULL;
+}
+
+static bool begins_with(const char *head, const char *magic)
+{
+    return strncmp(head, magic, strlen(magic)) == 0;
+}
+
+static enum shard_content guess_content(const struct shard *file, size_t width)
+{
+    char head[HEAD_LEN + 1];
+    const int fd = open(file->path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    const ssize_t got = fd < 0 ? -1 : read(fd, head, HEAD_LEN);
+
+    if (fd >= 0)
+        close(fd);
+    if (got < 0) /* Nothing speaks against them. */
+        return SHARD_LIKELY_VECTORS;
+    const size_t len = (size_t)got;
+    head[len] = '\0';
+    if (begins_with(head, "\x93NUMPY"))
+        return has_bytes(head, len, "'descr': '<f") ? SHARD_LIKELY_VECTORS : SHARD_NO_VECTORS;
+    if (strlen(head) == len && !begins_with(head, "\x80")) {
+        const size_t count = width < TELLING_NUMBERS ? width : TELLING_NUMBERS;
+
+        return has_number_run(head, count) ? SHARD_LIKELY_VECTORS : SHARD_NO_VECTORS;
+    }
+    /* A pickle names the libraries of its arrays, and "G?" begins a float between 0 and 2. */
+    const bool pickles_numbers = has_bytes(head, len, "numpy") || has_bytes(head, len, "torch") ||
+                                 has_bytes(head, len, "G?");
+    const bool is_container = /* ZIP, gzip, or an old or encrypted workbook */
+        begins_with(head, "PK") || begins_with(head, "\x1f\x8b") || begins_with(head, "\xd0\xcf");
+    const bool may_be_raw_vectors = (size_t)file->opened.st_size % width == 0;
+    const bool may_hide =
+        begins_with(head, "\x80") ? pickles_numbers : is_container || may_be_raw_vectors;
+
+    return may_hide ? SHARD_MAY_HIDE_VECTORS : SHARD_NO_VECTORS;
+}
+
 bool other_files_examine(struct shard_list *list, const struct input_request *request,
                          const struct nn_npy_layout *layout)
 {
@@ -95,5 +159,10 @@ bool other_files_examine(struct shard_list *list, const struct input_request *re
 
     for (size_t i = 0; i < others->count; i++)
         examine(&others->shards[i], request, layout);
-    return record_child_examine(request, others, layout->cols);
+    if (!record_child_examine(request, others, layout->cols))
+        return false;
+    for (size_t i = 0; i < others->count; i++)
+        if (others->shards[i].verdict == SHARD_UNREADABLE && layout->cols > 0)
+            others->shards[i].content = guess_content(&others->shards[i], layout->cols);
+    return true;
 }

@@ -20,6 +20,9 @@ enum shard_verdict {
     SHARD_NEEDS_PYTHON
 };
 
+/* What the first bytes of an unreadable file show. */
+enum shard_content { SHARD_NO_VECTORS, SHARD_MAY_HIDE_VECTORS, SHARD_LIKELY_VECTORS };
+
 struct shard {
     char *path;
     struct stat opened;
@@ -29,6 +32,7 @@ struct shard {
     /* Only of those other files. */
     enum nn_record_format format;
     enum shard_verdict verdict;
+    enum shard_content content;
     bool is_in_subfolder;
 };
 

@@ -578,6 +578,18 @@ static void doubt_other(const struct shard *file, const struct input_request *re
                   file->is_in_subfolder ? "in a subfolder" : "not of the shards' kind", suffix);
 }
 
+/* For an unreadable file.  Notes, settings and lists of ids are often no tables at all. */
+static bool only_describes(const struct shard *file, size_t best)
+{
+    const size_t kind = kind_of(file);
+
+    if (kind == best || file->content == SHARD_LIKELY_VECTORS)
+        return false;
+    if (describes_others(shard_name(file)))
+        return true;
+    return kind < KINDS && tier_of(kind) > 0 && file->content == SHARD_NO_VECTORS;
+}
+
 bool shard_list_take_others(struct shard_list *list, const struct input_request *request)
 {
     const size_t best = kind_of(list->shards);
@@ -588,16 +600,13 @@ bool shard_list_take_others(struct shard_list *list, const struct input_request 
         const size_t kind = kind_of(file);
         const bool is_beside =
             !file->is_in_subfolder && kind < KINDS && kind % SUFFIXES == best % SUFFIXES;
-        /* Notes, settings and lists of ids are often no tables at all. */
-        const bool has_shard_name = kind == KINDS ? !describes_others(shard_name(file))
-                                                  : tier_of(kind) == 0 || kind == best;
 
         if (file->verdict == SHARD_ALIKE && is_beside) {
             if (!add_file(list, request, file->path))
                 return false;
             add_name(&added, shard_name(file));
         } else if (file->verdict == SHARD_UNLIKE ||
-                   (file->verdict == SHARD_UNREADABLE && !has_shard_name)) {
+                   (file->verdict == SHARD_UNREADABLE && only_describes(file, best))) {
             add_name(&unlike, file->is_in_subfolder ? file->path : shard_name(file));
         } else {
             doubt_other(file, request, suffixes[best % SUFFIXES]);
