@@ -39,6 +39,7 @@ def nearest(
     within: float | None = None,
     metric: str | None = None,
     out: Sequence[NDArray[Any]] | None = None,
+    check_ids: bool = True,
 ) -> Any:
     """Finds the rows of `b` that best match each row of `a`, exactly. Without `b`, it searches the other rows of `a`.
 
@@ -46,4 +47,4 @@ def nearest(
     SciPy CSR matrix of all pairs at least that similar, or at most that distant. `metric` is "cosine" (the default),
     "dot" or "euclidean". This is `Cluster.nearest`, which has the details, in the caller's process.
     """
-    return _in_process.nearest(a, b, Options(top, within, metric, out))
+    return _in_process.nearest(a, b, Options(top, within, metric, out, check_ids))

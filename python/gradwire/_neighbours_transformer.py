@@ -135,7 +135,7 @@ class KNeighborsTransformer(ClassNamePrefixFeaturesOutMixin, TransformerMixin, B
         def request(cluster: Cluster) -> Any:
             fitted = self._cache.operand(cluster, self._fitted_rows)
             a, b = (fitted, None) if queries is None else (queries, fitted)
-            return cluster.nearest(a, b, top=count, metric=metric)
+            return cluster.nearest(a, b, top=count, metric=metric, check_ids=False)
 
         return Neighbours(*self._on_cluster(request))
 

@@ -279,7 +279,7 @@ class Cluster:
 
     def nearest(self, a: ArrayLike | Cached, b: ArrayLike | Cached | None = None, *, top: int | None = None,
                 within: float | None = None, metric: str | None = None, out: Sequence[NDArray[Any]] | None = None,
-                distribute: bool | None = None) -> Any:
+                distribute: bool | None = None, check_ids: bool = True) -> Any:
         """Finds the rows of `b` that best match each row of `a`. Without `b`, it searches the other rows of `a`.
 
         `metric` is "cosine", "dot" or "euclidean". The default is the cosine, but it is required for rows of up to
@@ -287,6 +287,7 @@ class Cluster:
         if `b` is a matrix with rows of that length, and otherwise a column. Give `top`, `within` or both.
 
         The vectors of a DataFrame are the columns that `gradwire nearest` would take, so ids and text are left out.
+        An array with a column that looks like ids raises InputError, unless `check_ids` is false.
 
         `top` is the number of matches for each row. The result is a `Neighbours`, whose `indices` and `scores` have
         the shape (rows of a, top). `out` may be a pair of int64 and float64 arrays or memmaps that receive them.
@@ -298,7 +299,7 @@ class Cluster:
         Raises InputError for NaN or infinity, and MemoryError if the result does not fit. Under the cosine, zero rows
         have the similarity 0 with every row, and cause a RuntimeWarning.
         """
-        options = _nearest.Options(top, within, metric, out)
+        options = _nearest.Options(top, within, metric, out, check_ids)
         if self._stays_here(distribute, (a, b)):
             return self._compute_here(self._in_process.nearest, a, b, options)
         return self._wait(self._search(a, b, options, distribute))
@@ -328,9 +329,10 @@ class Cluster:
 
     def nearest_async(self, a: ArrayLike | Cached, b: ArrayLike | Cached | None = None, *, top: int | None = None,
                       within: float | None = None, metric: str | None = None,
-                      out: Sequence[NDArray[Any]] | None = None, distribute: bool | None = None) -> Future[Any]:
+                      out: Sequence[NDArray[Any]] | None = None, distribute: bool | None = None,
+                      check_ids: bool = True) -> Future[Any]:
         """`nearest` as a future."""
-        return self._future(self._search(a, b, _nearest.Options(top, within, metric, out), distribute))
+        return self._future(self._search(a, b, _nearest.Options(top, within, metric, out, check_ids), distribute))
 
     def cache(self, array: ArrayLike) -> Cached:
         """Stores a copy in the service, which later changes to the array do not affect.

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """One table gives the same neighbours and ids in every format and as a data frame. NumPy is the oracle."""
 
+import itertools
 import os
 import re
 import shlex
@@ -84,8 +85,9 @@ class TableCase(unittest.TestCase):
         self.assertEqual(list(self.folder.glob("out.*")), [])
         return result.stderr
 
-    def check_frame(self, x, frame):
-        self.assertEqual(gradwire.nearest(frame, top=1, metric="euclidean").indices[:, 0].tolist(), best_of(x))
+    def check_frame(self, x, frame, **options):
+        found = gradwire.nearest(frame, top=1, metric="euclidean", **options)
+        self.assertEqual(found.indices[:, 0].tolist(), best_of(x))
 
     def check_all(self, frame, ids, x=X):
         for name in self.files(frame):
@@ -166,7 +168,30 @@ class Frames(TableCase):
         with self.assertRaisesRegex(gradwire.InputError, "'sku'") as caught:
             gradwire.nearest(frame, top=1)
         for code, x in zip(re.findall(r"\.iloc.*?\(\)", str(caught.exception)), (frame.to_numpy(), X), strict=True):
-            self.check_frame(x, eval(f"frame{code}", {"frame": frame, "np": np}))
+            self.check_frame(x, eval(f"frame{code}", {"frame": frame, "np": np}), check_ids=False)
+
+    def test_an_array_is_refused_like_its_frame(self):
+        def is_refused(search, rows):
+            try:
+                search(rows, top=1, metric="euclidean")
+            except gradwire.InputError as error:
+                self.assertRegex(str(error), "look like ids.*check_ids=False")
+                return True
+            return False
+
+        verdicts = set()
+        with gradwire.Cluster.start() as cluster:
+            for width, scale, column, values in itertools.product(
+                (3, 20), (1, 64), (0, 1, -1), (NUMBERS, np.arange(ROWS), np.arange(ROWS) % 5, np.zeros(ROWS))
+            ):
+                x = scale * X[:, :width]
+                x[:, column] = values
+                expected = is_refused(gradwire.nearest, pd.DataFrame(x).add_prefix("x"))
+                self.assertEqual(is_refused(gradwire.nearest, x), expected, x[:3])
+                self.assertEqual(is_refused(cluster.nearest, cluster.cache(x)), expected, x[:3])
+                self.check_frame(x, x, check_ids=False)
+                verdicts.add(expected)
+        self.assertEqual(verdicts, {False, True})
 
     def test_queries_are_aligned_without_their_ids(self):
         queries, passages = WIDE.iloc[:3, ::-1].assign(qid=[7, 8, 9]), WIDE.assign(id=TEXTS)

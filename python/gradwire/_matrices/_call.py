@@ -18,6 +18,7 @@ from .._cluster_binding import Args, Counters, FileArray, Layout, NearestArgs, O
 from .._waiting import fatal_interrupt, wait_in_cleanup
 from .._warnings import warn_caller
 from ..errors import Error, InputError, PeerError
+from . import _id_column
 from ._memory import CachedCopy, Handle, LocalConnection, ask_service, result_array
 from .._terminal import ProgressLine
 from ._small_integers import suits_bytes
@@ -298,6 +299,7 @@ def cache(connection: Handle, value: Value) -> tuple[Handle, Value]:
     given_dtype = sent_dtype(value, dtype)
     if handle.suits_bytes and given_dtype == dtype and not value.is_file:
         given_dtype = np.dtype(np.int64)  # the service converts it, and so knows that the copy holds integers
+    handle.id_column = _id_column.find(value)
     source = call.add_operand(compact, given_dtype)
     code = dtype_code(dtype if source.cached else given_dtype)
     call._ask(lambda: api().gradwire_cache_typed(connection, source, compact.size, code, handle._as_parameter_))

@@ -75,12 +75,15 @@ _FRAMES: dict[tuple[str, str], type[_Frame]] = {
 
 class _FrameChooser(Chooser):
     def option_for(self, names: Collection[str]) -> str:
-        """Code to append to a frame of pandas. An array is never examined for ids."""
+        """Code to append to a frame of pandas. An array has no names that could be those of ids."""
         runs = runs_of(name in names for name in self.columns)
         if len(names) == 1 and self.columns[next(iter(names))].width > 1:
             return f".iloc[:, {runs[0].start}]"
         slices = ", ".join(f"{run.start}:{run.stop}" for run in runs)
         return f".iloc[:, {slices if len(runs) == 1 else f'np.r_[{slices}]'}].to_numpy()"
+
+    def _doubt(self, doubtful: list[str], problem: str, names: list[str]) -> InputError:
+        return InputError(f"{super()._doubt(doubtful, problem, names)}; such a feature also needs check_ids=False")
 
 
 @functools.lru_cache(8)

@@ -44,6 +44,7 @@ class CachedCopy(Handle):
     """An array that the service keeps. To NumPy's rules it holds floats, whatever it was made from."""
 
     suits_bytes = False  # see _small_integers.suits_bytes
+    id_column: int | None = None  # see _id_column.find
 
 
 def ask_service(call: Callable[[], int], discard: Callable[[], object] = lambda: None) -> None:

@@ -20,7 +20,7 @@ from .._cluster_binding import Found, NearestArgs
 from .._memory_file import memory_file
 from .._warnings import warn_caller
 from ..errors import Error, InputError
-from . import _alignment, _frames
+from . import _alignment, _frames, _id_column
 from ._call import Call, Pending
 from ._memory import machine_bytes, result_array
 from ._values import FLOAT64, Value, check_out, join_batches, sent_dtype, view_of
@@ -51,6 +51,7 @@ class Options(NamedTuple):
     within: float | None
     metric: str | None
     out: Sequence[NDArray[Any]] | None
+    check_ids: bool
 
 
 def rows_of(given: Any) -> Any:
@@ -201,6 +202,9 @@ def search(call: Call, a: Value, b: Value | None, options: Options) -> Pending[A
     if metric not in _METRICS:
         raise InputError(f"metric is {options.metric!r}; expected 'cosine', 'dot' or 'euclidean'")
     matrices = _matrices(call, a, b)
+    for name, value in (("a", a), ("b", b)):
+        if options.check_ids and value is not None:
+            _id_column.refuse(name, value)
     (m, k), n = matrices[0].shape, matrices[-1].shape[0]
     if k == 0:
         raise InputError(f"a has the shape {a.shape}; a row needs at least one value")

@@ -28,7 +28,7 @@ _CERTAIN_COLUMNS = 64  # So many are the vectors, unless a column's name says ot
 _LABEL_LEN_MAX = 256  # Longer text is a record's content, and not its name.
 _DATE = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}(?:[ T][0-9:.+Z-]+)?")
 _TELLING_ROWS = 10  # In fewer, any column of integers may be distinct.
-_RARE_COLUMNS = 4  # So few columns of integers stand out among fractions.
+RARE_COLUMNS = 4  # So few columns of integers stand out among fractions.
 _LARGER_FACTOR = 4  # Among integers, a column stands out by its magnitude.
 
 
@@ -104,11 +104,11 @@ def _has_labels(column: Column) -> bool:
     return are_short and _is_distinct(column) and not are_values
 
 
-def _suspects(columns: dict[str, Column]) -> list[str]:
+def suspects_among(columns: dict[str, Column]) -> list[str]:
     """Returns the columns of integers that stand out among these columns of numbers, like ids or labels."""
     names = list(columns)
     wholes = [name for name in names if _has_only_integers(columns[name])]
-    are_rare = len(wholes) <= _RARE_COLUMNS and 2 * len(wholes) < len(names)
+    are_rare = len(wholes) <= RARE_COLUMNS and 2 * len(wholes) < len(names)
 
     def is_largest(name: str) -> bool:
         magnitude = _magnitude(columns[name])
@@ -251,7 +251,7 @@ class Chooser:
         doubtful = [name for name in numbers if self._has_key_name(name) and not self._is_key(name)]
         if doubtful := [name for name in doubtful if not self.columns[name].is_index]:
             raise self._doubt(doubtful, "is named like ids, but has fractions", names)
-        if self._request.id != "none" and (suspects := _suspects({name: self.columns[name] for name in names})):
+        if self._request.id != "none" and (suspects := suspects_among({name: self.columns[name] for name in names})):
             raise self._doubt(suspects, "has integers that look like ids or labels", names)
         return names
 
