@@ -166,10 +166,13 @@ static uint8_t codec_after(struct strategy_context *context, double transfer_ms)
 START_TEST(codec__compresses_more_as_the_link_slows_and_never_less)
 {
     struct strategy_context context =
-        two_nodes((struct strategy_settings){.codec = STRATEGY_CODEC_AUTO});
+        two_nodes((struct strategy_settings){.codec = STRATEGY_CODEC_AUTO, .topk = 0.01});
 
+    context.learning.full_rate_steps = 4000;
     ck_assert_uint_eq(codec_after(&context, 4), CODEC_F32);
     ck_assert_uint_eq(codec_after(&context, 6), CODEC_INT8);
+    ck_assert_uint_eq(codec_after(&context, 41), CODEC_INT8);
+    context.learning.full_rate_steps = 6000;
     ck_assert_uint_eq(codec_after(&context, 39), CODEC_INT8);
     ck_assert_uint_eq(codec_after(&context, 41), CODEC_TOPK);
     ck_assert_uint_eq(codec_after(&context, 0), CODEC_TOPK);
@@ -179,8 +182,9 @@ END_TEST
 START_TEST(codec__topk_is_not_chosen_against_latency)
 {
     struct strategy_context context =
-        two_nodes((struct strategy_settings){.codec = STRATEGY_CODEC_AUTO});
+        two_nodes((struct strategy_settings){.codec = STRATEGY_CODEC_AUTO, .topk = 0.01});
 
+    context.learning.full_rate_steps = 6000;
     context.now.rtt_ns = 100 * ms;
     ck_assert_uint_eq(codec_after(&context, 300), CODEC_INT8);
     ck_assert_uint_eq(codec_after(&context, 300), CODEC_INT8);
@@ -207,6 +211,10 @@ START_TEST(period__is_capped_by_divergence_and_by_the_epoch)
     ck_assert_uint_eq(period_after(&context, 200, 10), 4);
     ck_assert_uint_eq(period_after(&context, 200, 0.125), 16);
     ck_assert_uint_eq(period_after(&context, 9000, 0.001), 500);
+    context.learning.sgd_rate = 0.1;
+    ck_assert_uint_eq(period_after(&context, 9000, 0), 10);
+    context.learning.sgd_rate = 3;
+    ck_assert_uint_eq(period_after(&context, 9000, 0.001), 1);
 }
 END_TEST
 

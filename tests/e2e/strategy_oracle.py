@@ -59,8 +59,8 @@ def check_seed(seed):
             "train": {"epochs": rng.choice((1, 2, 6)), "optimizer": OPTIMIZERS[seed % len(OPTIMIZERS)]},
         }
         wanted = accuracy(place)
-        for strategy in STRATEGIES:
-            keys = {"strategy": strategy} | ({} if strategy == "auto" else {"workers": rng.choice((2, 4, 4, 8))})
+        for chosen in (*({"strategy": name} for name in STRATEGIES), {"strategy": "local", "sync_every": "auto"}):
+            keys = chosen | ({} if chosen["strategy"] == "auto" else {"workers": rng.choice((2, 4, 4, 8))})
             losses = [wanted - accuracy(place, **keys)]
             # With a constant rate, a single step can change the accuracy by a few points. A mean shows the strategy.
             if losses[0] > POINTS / 2:
