@@ -65,6 +65,7 @@ def masks(count: int) -> Task:
         model,
         lambda model, part: 1 - dice(model(train.inputs[part]).sigmoid(), train.targets[part]),
         lambda model: dice(model(held_out.inputs) > 0, held_out.targets).item(),
+        count=lambda part: len(train.inputs[part]),  # Elastic refuses a ratio of sums without one.
     )
 
 
