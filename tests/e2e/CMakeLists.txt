@@ -461,7 +461,7 @@ gradwire_script_test(NAME e2e_warns_of_a_shared_key LABELS e2e
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/encryption.py warns_of_a_shared_key)
 foreach(case invited_and_uninvited readable_log standalone resume federated launcher variables
     unwritable_home unusable_secret one_run_each restart_keeps_ticket unfinished_product own_nodes
-    nowhere_for_a_ticket)
+    nowhere_for_a_ticket same_port_twice node_forgets_key)
   gradwire_script_test(NAME e2e_access_${case} LABELS e2e TIMEOUT 120
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/access.py ${case})
 endforeach()
