@@ -108,10 +108,10 @@ def layers(root):
             (core, "#include <rdt/uring.h>", "<rdt/uring.h> may only be included by"),
             (core, '#include "cluster/runtime/host.h"', "rdt/core/ must not depend on cluster/"),
             (core, '#include "../cc/cc.h"', "rdt/core/wire/ must not include the higher layer"),
-            ("nn/src/base/fail.c", '#include "../io/file.h"', "nn/src/base/ must not include the higher layer"),
+            ("nn/src/base/fail.c", '#include "../readers/io/file.h"', "nn/src/base/ must not depend on"),
             ("cluster/util/text.c", '#include "cluster/config/config.h"', "cluster/util/ must not include the higher"),
             (uring, '#include "../core/wire/frame.h"', "rdt/uring/ must not depend on rdt/core/"),
-            ("nn/src/model/plan.c", "#include <rdt/rdt.h>", "nn/src/ must not depend on rdt/include/"),
+            ("nn/src/model/plan.c", "#include <rdt/rdt.h>", "nn/src/model/ must not depend on rdt/include/"),
             ("nn/src/model/plan.c", "#include <pthread.h>", "<pthread.h> may only be included by"),
             ("nn/src/model/plan.c", "#include <netdb.h>", "<netdb.h>"),
             ("cluster/runtime/host.c", "#include <nn/nn.h>", "must not depend on nn/include/"),
@@ -190,7 +190,7 @@ def configuration(root):
 
 def linters(root):
     """In an almost empty tree, so that they have little to read."""
-    for part in (*PARTS, ".ci", "packaging"):
+    for part in (*PARTS, "python/native", ".ci", "packaging"):
         (root / part).mkdir(parents=True)
     for file in ("tools/check", "tools/lib.sh", ".clang-format", "ruff.toml", "mypy.ini"):
         shutil.copy(SOURCE / file, root / file)
