@@ -18,7 +18,7 @@ from workspace import TIMEOUT_S, Workspace, finish
 
 # A node would read a single .npy file from the coordinator's path, and not from its cache.
 CACHED_JOBS = {
-    "search": "nearest queries.npy corpus.fbin --top 2 --metric dot -o search.npz",
+    "search": "nearest queries.npy corpus.fbin --id-b none --top 2 --metric dot -o search.npz",
     "product": "matmul shards weights.npy -o product.npy",
 }
 POOL = "state/gradwire/pools/lab"
