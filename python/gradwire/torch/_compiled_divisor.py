@@ -60,7 +60,8 @@ def _evaluate(node: Any, values: dict[fx.Node, Any]) -> Any:
 @torch.no_grad()
 def compiled_divisors(node: Any) -> list[Tensor | None]:
     """Returns one for each term, with None for any other term. The list is empty if the loss shows no such tensor."""
-    inputs, terms = _read(type(node))
+    node_type: type = type(node)
+    inputs, terms = _read(node_type)
     if not terms:
         return []
     values = dict(zip(inputs, saved_for_compiled_backward(node), strict=False))
