@@ -16,7 +16,7 @@ def instructions():
 
 
 def variables(text):
-    return dict(word.split("=") for word in text.split())
+    return dict(word.split("=", 1) for word in text.split())
 
 
 def copy_context(target):
