@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <rdt/sharing.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum {
@@ -23,11 +24,13 @@ struct opening {
     size_t callers_why_cap;
     struct rdt_addr addresses[LOOKUP_ADDRESSES_MAX];
     int address_count;
+    bool may_leave_loopback;
 };
 
-static int begin_opening(struct opening *o, const char *address,
-                         const struct rdt_socket_config *given)
+static int begin_opening(struct opening *o, const struct rdt_socket_config *given)
 {
+    struct rdt_config endpoint;
+
     *o = (struct opening){.address_count = 0};
     const bool is_known = sized_read(&o->config, sizeof o->config, given);
 
@@ -37,6 +40,14 @@ static int begin_opening(struct opening *o, const char *address,
     o->config.why_cap = sizeof o->why;
     if (!is_known)
         return sized_reject("rdt_socket_config", o->why, sizeof o->why);
+    if (!sized_read(&endpoint, sizeof endpoint, o->config.endpoint))
+        return sized_reject("rdt_config", o->why, sizeof o->why);
+    o->may_leave_loopback = o->config.key_file || endpoint.key || o->config.plain;
+    return 0;
+}
+
+static int resolve(struct opening *o, const char *address)
+{
     o->address_count = lookup_addresses(o->addresses, address, o->why, sizeof o->why);
     return o->address_count < 0 ? o->address_count : 0;
 }
@@ -44,11 +55,7 @@ static int begin_opening(struct opening *o, const char *address,
 /* The first `count` addresses may be used. */
 static int check_privacy(struct opening *o, const char *address, int count)
 {
-    struct rdt_config endpoint;
-
-    if (!sized_read(&endpoint, sizeof endpoint, o->config.endpoint))
-        return sized_reject("rdt_config", o->why, sizeof o->why);
-    if (o->config.key_file || endpoint.key || o->config.plain)
+    if (o->may_leave_loopback)
         return 0;
     for (int i = 0; i < count; i++) {
         if (!rdt_addr_is_loopback(&o->addresses[i])) {
@@ -76,8 +83,10 @@ static int listen_at(struct rdt_listener **out, const char *address,
 {
     struct opening o;
     struct service *service;
-    int err = begin_opening(&o, address, config);
+    int err = begin_opening(&o, config);
 
+    if (!err)
+        err = resolve(&o, address);
     if (!err)
         err = check_privacy(&o, address, 1);
     if (!err)
@@ -205,54 +214,56 @@ void rdt_listener_close(struct rdt_listener *l)
 
 static int await_handshake(struct rdt_socket *s, uint64_t until_ns)
 {
+    struct rdt_thread *t = s->service->thread;
+    struct dial *dial = &s->service->dial;
     int err = 0;
 
-    rdt_thread_wake(s->service->thread);
-    while (!err && !s->is_connected && !s->has_ended)
-        err = thread_wait(s->service->thread, &s->observers, until_ns);
-    if (s->is_connected)
+    dial->socket = s;
+    dial->has_attempt_ended = false;
+    rdt_thread_wake(t);
+    while (!err && s->is_dialling && !dial->has_attempt_ended)
+        err = thread_wait(t, &s->observers, until_ns);
+    dial->socket = NULL;
+    if (!s->is_dialling)
         return 0;
     if (!err)
-        err = s->reason == RDT_CLOSED_TIMEOUT ? RDT_ETIMEDOUT : RDT_EREFUSED;
-    s->service->dial_reason = s->reason;
-    service_detach(s);
+        return dial->reason == RDT_CLOSED_TIMEOUT ? RDT_ETIMEDOUT : RDT_EREFUSED;
+    rdt_abort(s->rx.ep, dial->attempt, rdt_thread_now(t));
+    rdt_thread_wake(t);
+    while (!dial->has_attempt_ended &&
+           thread_wait_uninterrupted(t, &s->observers, RDT_FOREVER) == 0)
+        continue;
     return err;
 }
 
-static int dial_one(struct service *service, const struct rdt_addr *peer, uint64_t until_ns,
-                    struct rdt_socket **out)
+static int dial_one(struct rdt_socket *s, const struct rdt_addr *peer, uint64_t until_ns)
 {
+    struct service *service = s->service;
     struct rdt_endpoint *ep = rdt_thread_lock(service->thread);
-    struct rdt_conn conn;
     int err = 0;
 
     if (service->mode.tcp == TCP_MODE_DIAL)
         err = rdt_uring_allow_tcp(thread_driver(service->thread), peer);
     if (!err)
-        err = rdt_connect(ep, peer, rdt_thread_now(service->thread), &conn);
-    if (!err) {
-        struct rdt_socket *s = service_attach(service, ep, conn);
-
-        err = s ? await_handshake(s, until_ns) : RDT_ENOMEM;
-        if (!err)
-            *out = s;
-    }
+        err = rdt_connect(ep, peer, rdt_thread_now(service->thread), &service->dial.attempt);
+    if (!err)
+        err = await_handshake(s, until_ns);
     rdt_thread_unlock(service->thread);
     return err;
 }
 
 /* One address at a time, for longer in each round.  Parallel attempts would give a dual-stack
  * listener two connections. */
-static int dial_any(struct service *service, const struct rdt_addr *peers, int count,
-                    uint64_t until_ns, struct rdt_socket **out)
+static int dial_any(struct rdt_socket *s, const struct rdt_addr *peers, int count,
+                    uint64_t until_ns)
 {
     uint64_t attempt_ns = count > 1 ? FIRST_ATTEMPT_NS : RDT_FOREVER;
 
     for (int i = 0;; i = i + 1 < count ? i + 1 : 0) {
-        const uint64_t end_ns = service_deadline(service, attempt_ns);
-        const int err = dial_one(service, &peers[i], end_ns < until_ns ? end_ns : until_ns, out);
+        const uint64_t end_ns = service_deadline(s->service, attempt_ns);
+        const int err = dial_one(s, &peers[i], end_ns < until_ns ? end_ns : until_ns);
 
-        if (err != RDT_ETIMEDOUT || rdt_thread_now(service->thread) >= until_ns)
+        if (err != RDT_ETIMEDOUT || rdt_thread_now(s->service->thread) >= until_ns)
             return err;
         if (i == count - 1 && attempt_ns < RDT_FOREVER / 2)
             attempt_ns *= 2;
@@ -314,7 +325,7 @@ static void explain_dial(char why[CAUSE_MAX], const char *address, struct servic
     rdt_thread_lock(service->thread);
     if (err != RDT_ETIMEDOUT)
         snprintf(why, CAUSE_MAX, "cannot connect to %s: %s", address,
-                 err == RDT_EREFUSED ? cause_of_end(service->dial_reason) : cause_of_code(err));
+                 err == RDT_EREFUSED ? cause_of_end(service->dial.reason) : cause_of_code(err));
     else if (path)
         snprintf(why, CAUSE_MAX, "cannot connect to %s: UDP: %s; TCP: %s", address,
                  path_problem(path->udp_error), path_problem(path->tcp_error));
@@ -326,6 +337,51 @@ static void explain_dial(char why[CAUSE_MAX], const char *address, struct servic
     rdt_thread_unlock(service->thread);
 }
 
+static int resolve_peer(struct opening *o, const char *address)
+{
+    const int err = resolve(o, address);
+
+    if (err)
+        return err;
+    if (address[0] == ':' || o->addresses[0].port == 0) {
+        snprintf(o->why, sizeof o->why, "%s: connecting needs a host and a port from 1 to 65535",
+                 address);
+        return RDT_EINVAL;
+    }
+    return check_privacy(o, address, o->address_count);
+}
+
+/* Opens a port with one socket, which is dialling. */
+static int open_socket(struct rdt_socket **out, struct opening *o, struct loop_mode mode)
+{
+    struct service *service;
+    const int err = service_open(&service, &o->config, NULL, mode);
+
+    if (err)
+        return err;
+    struct rdt_socket *s = service_attach(service, rdt_thread_lock(service->thread));
+
+    rdt_thread_unlock(service->thread);
+    if (!s) {
+        service_unref(service);
+        return RDT_ENOMEM;
+    }
+    *out = s;
+    return 0;
+}
+
+/* Frees a socket that is dialling, and that the program has never seen. */
+static void discard_socket(struct rdt_socket *s)
+{
+    struct service *service = s->service;
+
+    rdt_thread_lock(service->thread);
+    service_fail_dial(s, RDT_ECLOSED, "");
+    service_detach(s);
+    rdt_thread_unlock(service->thread);
+    service_unref(service);
+}
+
 /* It uses TCP unless `path` is NULL. */
 static int dial(struct rdt_socket **out, const char *address,
                 const struct rdt_socket_config *config, uint64_t timeout_ns, struct rdt_path *path,
@@ -333,29 +389,25 @@ static int dial(struct rdt_socket **out, const char *address,
 {
     const struct loop_mode mode = {.tcp = path ? TCP_MODE_DIAL : TCP_MODE_OFF, .sharing = sharing};
     struct opening o;
-    struct service *service;
-    int err = begin_opening(&o, address, config);
+    struct rdt_socket *s;
+    int err = begin_opening(&o, config);
 
-    if (!err && (address[0] == ':' || o.addresses[0].port == 0)) {
-        snprintf(o.why, sizeof o.why, "%s: connecting needs a host and a port from 1 to 65535",
-                 address);
-        err = RDT_EINVAL;
-    }
     if (!err)
-        err = check_privacy(&o, address, o.address_count);
+        err = resolve_peer(&o, address);
     if (!err)
-        err = service_open(&service, &o.config, NULL, mode);
+        err = open_socket(&s, &o, mode);
     if (err)
         return fail_opening(&o, err);
-    err =
-        dial_any(service, o.addresses, o.address_count, service_deadline(service, timeout_ns), out);
+    err = dial_any(s, o.addresses, o.address_count, service_deadline(s->service, timeout_ns));
     if (path)
-        *path = err ? best_path(service, o.addresses, o.address_count)
-                    : best_path(service, &(*out)->peer, 1);
-    if (!err)
+        *path = err ? best_path(s->service, o.addresses, o.address_count)
+                    : best_path(s->service, &s->peer, 1);
+    if (!err) {
+        *out = s;
         return 0;
-    explain_dial(o.why, address, service, path, err);
-    service_unref(service);
+    }
+    explain_dial(o.why, address, s->service, path, err);
+    discard_socket(s);
     return fail_opening(&o, err);
 }
 
@@ -380,4 +432,110 @@ int rdt_dial_primary(struct rdt_socket **out, const char *address,
     struct rdt_path unused;
 
     return dial(out, address, config, timeout_ns, path ? path : &unused, SHARING_TO_PRIMARY);
+}
+
+/* ---------- dialling on a thread ---------- */
+
+/* Owned by its thread.  The pointers in the opening's config are no longer valid there. */
+struct background_dial {
+    struct opening opening;
+    struct rdt_socket *socket;
+    uint64_t timeout_ns;
+    char address[];
+};
+
+static void report_failure(struct rdt_socket *s, int err, const char *why)
+{
+    /* The first would mean "try again" to the program, and the second needs this thread's errno. */
+    const bool is_misleading = err == RDT_ETIMEDOUT || err == RDT_ESYS;
+    struct service *service = s->service;
+
+    rdt_thread_lock(service->thread);
+    if (err == RDT_EREFUSED)
+        s->reason = service->dial.reason;
+    else if (err == RDT_ETIMEDOUT)
+        s->reason = RDT_CLOSED_TIMEOUT;
+    service_fail_dial(s, is_misleading ? RDT_ECONN : err, why);
+    rdt_thread_unlock(service->thread);
+}
+
+static void *dial_in_background(void *arg)
+{
+    struct background_dial *d = arg;
+    struct opening *o = &d->opening;
+    struct service *service = d->socket->service;
+    int err = rdt_interrupt_attach(service->dial.interrupt);
+
+    if (!err && o->address_count == 0)
+        err = resolve_peer(o, d->address);
+    if (!err) {
+        const uint64_t until_ns = service_deadline(service, d->timeout_ns);
+        const bool has_tcp = service->mode.tcp == TCP_MODE_DIAL;
+
+        err = dial_any(d->socket, o->addresses, o->address_count, until_ns);
+        if (err) {
+            const struct rdt_path path = best_path(service, o->addresses, o->address_count);
+
+            explain_dial(o->why, d->address, service, has_tcp ? &path : NULL, err);
+        }
+    }
+    if (err)
+        report_failure(d->socket, err, o->why);
+    free(d);
+    return NULL;
+}
+
+static int spawn_dial(struct rdt_socket *s, const struct opening *o, const char *address,
+                      uint64_t timeout_ns)
+{
+    const size_t address_bytes = strlen(address) + 1;
+    struct background_dial *d = malloc(sizeof *d + address_bytes);
+    struct dial *dial = &s->service->dial;
+
+    if (!d)
+        return RDT_ENOMEM;
+    *d = (struct background_dial){.opening = *o, .socket = s, .timeout_ns = timeout_ns};
+    memcpy(d->address, address, address_bytes);
+    int err = rdt_interrupt_open(&dial->interrupt);
+
+    if (!err)
+        err = thread_spawn(&dial->thread, dial_in_background, d);
+    if (err)
+        free(d);
+    return err;
+}
+
+static int start_dial(struct rdt_socket **out, const char *address,
+                      const struct rdt_socket_config *config, uint64_t timeout_ns,
+                      struct loop_mode mode)
+{
+    struct opening o;
+    struct rdt_socket *s;
+    int err = begin_opening(&o, config);
+
+    if (!err && !lookup_has_name(address))
+        err = resolve_peer(&o, address);
+    if (!err)
+        err = open_socket(&s, &o, mode);
+    if (err)
+        return fail_opening(&o, err);
+    err = spawn_dial(s, &o, address, timeout_ns);
+    if (err) {
+        discard_socket(s);
+        return fail_opening(&o, err);
+    }
+    *out = s;
+    return 0;
+}
+
+int rdt_dial_start(struct rdt_socket **out, const char *address,
+                   const struct rdt_socket_config *config, uint64_t timeout_ns)
+{
+    return start_dial(out, address, config, timeout_ns, (struct loop_mode){.tcp = TCP_MODE_OFF});
+}
+
+int rdt_dial_tcp_start(struct rdt_socket **out, const char *address,
+                       const struct rdt_socket_config *config, uint64_t timeout_ns)
+{
+    return start_dial(out, address, config, timeout_ns, (struct loop_mode){.tcp = TCP_MODE_DIAL});
 }

@@ -55,13 +55,19 @@ static int start(struct lookup **out, const char *text)
     return 0;
 }
 
+bool lookup_has_name(const char *text)
+{
+    struct rdt_addr unused;
+
+    return text[0] != ':' && rdt_addr_parse(&unused, text) != 0;
+}
+
 int lookup_addresses(struct rdt_addr out[LOOKUP_ADDRESSES_MAX], const char *text, char *why,
                      size_t why_cap)
 {
-    const bool has_name = text[0] != ':' && rdt_addr_parse(out, text) != 0;
     struct lookup *l = NULL;
 
-    if (!has_name || !interrupt_is_attached())
+    if (!lookup_has_name(text) || !interrupt_is_attached())
         return rdt_resolve(out, LOOKUP_ADDRESSES_MAX, text, why, why_cap);
     int result = start(&l, text);
 

@@ -34,34 +34,67 @@ uint64_t service_deadline(const struct service *service, uint64_t timeout_ns)
 
 /* ---------- sockets ---------- */
 
-struct rdt_socket *service_attach(struct service *service, struct rdt_endpoint *ep,
-                                  struct rdt_conn conn)
+struct rdt_socket *service_attach(struct service *service, struct rdt_endpoint *ep)
 {
     struct rdt_socket *s = malloc(sizeof *s);
 
-    if (!s) {
-        rdt_abort(ep, conn, rdt_thread_now(service->thread));
+    if (!s)
         return NULL;
-    }
-    *s = (struct rdt_socket){.service = service,
-                             .conn = conn,
-                             .rx = {.ep = ep,
-                                    .conn = conn,
-                                    .buffers = &service->buffers,
-                                    .message_max = service->message_max}};
+    *s = (struct rdt_socket){
+        .service = service,
+        .rx = {.ep = ep, .buffers = &service->buffers, .message_max = service->message_max},
+        .is_dialling = true};
     queue_limit_init(&s->limit, service->buffer_bytes);
     s->rx.limit = s->limit;
     s->rx.buffer_bytes = s->limit.bytes;
     rxqueue_init(&s->rx);
-    rdt_peer(ep, conn, &s->peer);
-    s->peer = service_path(service, &s->peer).remote;
     list_append(&service->sockets, &s->attached, s);
-    rdt_set_user(ep, conn, s);
+    service->open_count++;
+    service->linger_end_ns = 0;
+    service->has_lingered = false;
+    return s;
+}
+
+static void set_connection(struct rdt_socket *s, struct rdt_conn conn)
+{
+    const struct service *service = s->service;
+
+    s->is_dialling = false;
+    s->conn = conn;
+    s->rx.conn = conn;
+    rdt_peer(s->rx.ep, conn, &s->peer);
+    s->peer = service_path(service, &s->peer).remote;
+    rdt_set_user(s->rx.ep, conn, s);
     /* Unlike a long dead_ns of the endpoint, this keeps PINGs frequent, so that little of the time
      * has passed when an outage begins. */
     if (service->dead_ns > 0)
-        rdt_set_dead(ep, conn, service->dead_ns, rdt_thread_now(service->thread));
-    return s;
+        rdt_set_dead(s->rx.ep, conn, service->dead_ns, rdt_thread_now(service->thread));
+}
+
+static void set_ended(struct rdt_socket *s, int error)
+{
+    s->has_ended = true;
+    s->service->open_count--;
+    if (!s->error)
+        s->error = error;
+    service_notify_all(s);
+}
+
+void service_fail_dial(struct rdt_socket *s, int error, const char *why)
+{
+    if (!s->error)
+        snprintf(s->service->dial.why, sizeof s->service->dial.why, "%s", why);
+    s->is_dialling = false;
+    set_ended(s, error);
+    thread_wake_now(s->service->thread); /* to end the lingering */
+}
+
+void service_stop_dialling(struct service *service)
+{
+    if (!service->dial.interrupt)
+        return;
+    rdt_interrupt_raise(service->dial.interrupt);
+    pthread_join(service->dial.thread, NULL);
 }
 
 struct rdt_path service_path(const struct service *service, const struct rdt_addr *peer)
@@ -90,8 +123,10 @@ uint64_t service_dead_ns(const struct rdt_socket *s)
 
 void service_update_socket_fd(struct rdt_socket *s)
 {
-    const bool is_over = s->error || s->service->has_failed;
-    const bool has_capacity = s->unacked_bytes < s->limit.bytes && !s->is_refused;
+    const bool is_done = s->is_shutting_down ? service_is_shut_down(s) : s->error != 0;
+    const bool is_over = is_done || s->service->has_failed;
+    const bool is_open = !s->is_dialling && !s->is_shutting_down;
+    const bool has_capacity = is_open && s->unacked_bytes < s->limit.bytes && !s->is_refused;
 
     readiness_set(&s->readiness, is_over || !list_is_empty(&s->rx.ready), is_over || has_capacity);
 }
@@ -103,12 +138,18 @@ void service_update_listener_fd(struct service *service)
     readiness_set(&service->readiness, is_over || service->backlog_count > 0, false);
 }
 
-static void notify_of_end(struct rdt_socket *s)
+void service_notify_all(struct rdt_socket *s)
 {
     service_update_socket_fd(s);
     thread_notify_all(s->service->thread, &s->receivers);
     thread_notify_all(s->service->thread, &s->senders);
     thread_notify_all(s->service->thread, &s->observers);
+}
+
+static void notify_sockets(struct service *service)
+{
+    for (struct rdt_socket *s = list_first(&service->sockets); s; s = list_next(&s->attached))
+        service_notify_all(s);
 }
 
 void service_abort(struct rdt_socket *s, int error)
@@ -118,9 +159,48 @@ void service_abort(struct rdt_socket *s, int error)
     if (s->error)
         return;
     s->error = error;
-    rdt_abort(s->rx.ep, s->conn, rdt_thread_now(t));
+    if (!s->is_dialling)
+        rdt_abort(s->rx.ep, s->conn, rdt_thread_now(t));
+    else if (s->service->dial.interrupt)
+        rdt_interrupt_raise(s->service->dial.interrupt);
     thread_wake_now(t); /* a notified thread may close the socket at once */
-    notify_of_end(s);
+    service_notify_all(s);
+}
+
+/* The endpoint could flush too, but it would accept no large message meanwhile. */
+static void close_if_flushed(struct rdt_socket *s)
+{
+    const uint64_t now_ns = rdt_thread_now(s->service->thread);
+
+    if (!s->is_shutting_down || !list_is_empty(&s->unacked))
+        return;
+    if (s->has_undelivered)
+        rdt_abort(s->rx.ep, s->conn, now_ns);
+    else
+        rdt_shutdown(s->rx.ep, s->conn, now_ns);
+}
+
+void service_shut_down(struct rdt_socket *s)
+{
+    if (s->is_shutting_down)
+        return;
+    s->is_shutting_down = true;
+    if (s->is_dialling)
+        service_abort(s, RDT_ECLOSED);
+    else
+        close_if_flushed(s);
+    thread_wake_now(s->service->thread);
+    service_notify_all(s);
+}
+
+static bool is_lingering(const struct service *service)
+{
+    return !service->is_listening && service->open_count == 0 && !service->has_lingered;
+}
+
+bool service_is_shut_down(const struct rdt_socket *s)
+{
+    return s->has_ended && !(s->is_shutting_down && is_lingering(s->service));
 }
 
 static void unlist_deferring(struct rdt_socket *s)
@@ -153,19 +233,39 @@ void service_detach(struct rdt_socket *s)
 
 static void on_incoming(struct service *service, struct rdt_endpoint *ep, struct rdt_conn conn)
 {
-    struct rdt_socket *s;
+    const bool is_wanted = service->is_listening && service->backlog_count < service->backlog_max;
+    struct rdt_socket *s = is_wanted ? service_attach(service, ep) : NULL;
 
-    if (!service->is_listening || service->backlog_count == service->backlog_max) {
+    if (!s) {
         rdt_abort(ep, conn, rdt_thread_now(service->thread));
         return;
     }
-    s = service_attach(service, ep, conn);
-    if (!s)
-        return;
+    set_connection(s, conn);
     list_append(&service->backlog, &s->link, s);
     service->backlog_count++;
     service_update_listener_fd(service);
     thread_notify_one(service->thread, &service->acceptors);
+}
+
+/* An event of a connection without a socket.  Returns false unless it is that of the dial. */
+static bool on_attempt(struct service *service, const struct rdt_event *event)
+{
+    struct dial *dial = &service->dial;
+    struct rdt_socket *s = dial->socket;
+
+    if (event->conn.slot != dial->attempt.slot ||
+        event->conn.generation != dial->attempt.generation)
+        return false;
+    if (event->kind == RDT_EV_CLOSED) {
+        dial->has_attempt_ended = true;
+        dial->reason = event->reason;
+    } else if (event->kind == RDT_EV_CONNECTED && s && !s->error) {
+        set_connection(s, event->conn);
+    } else {
+        return false;
+    }
+    notify_sockets(service);
+    return true;
 }
 
 static int on_message(struct rdt_socket *s, const struct rdt_event *event, uint64_t now_ns)
@@ -192,22 +292,20 @@ static void on_released(struct rdt_socket *s, struct txmsg *m, int status)
         thread_notify_all(s->service->thread, &s->senders);
     if (list_is_empty(&s->unacked))
         thread_notify_all(s->service->thread, &s->observers);
+    close_if_flushed(s);
 }
 
 static void on_closed(struct rdt_socket *s, enum rdt_closed reason, uint64_t now_ns)
 {
     const bool is_orderly = reason == RDT_CLOSED_LOCAL || reason == RDT_CLOSED_PEER;
 
-    s->has_ended = true;
     /* Programs without monitor_peers know a crashed peer as a dead one. */
     s->has_peer_exited = reason == RDT_CLOSED_EXITED && !s->service->monitors_peers;
     s->reason = s->has_peer_exited ? RDT_CLOSED_DEAD : reason;
     s->final_stats.size = sizeof s->final_stats;
     rdt_closed_stats(s->rx.ep, &s->final_stats);
-    if (!s->error)
-        s->error = is_orderly ? RDT_ECLOSED : RDT_ECONN;
     rxqueue_on_closed(&s->rx, now_ns);
-    notify_of_end(s);
+    set_ended(s, is_orderly ? RDT_ECLOSED : RDT_ECONN);
 }
 
 static void update_limits(struct rdt_socket *s, uint64_t now_ns)
@@ -240,10 +338,6 @@ static int on_event(struct rdt_socket *s, const struct rdt_event *event, uint64_
     case RDT_EV_CANCELLED:
         rxqueue_on_cancelled(&s->rx, event);
         break;
-    case RDT_EV_CONNECTED:
-        s->is_connected = true;
-        thread_notify_all(s->service->thread, &s->observers);
-        return 0;
     case RDT_EV_RELEASED:
         on_released(s, event->user, event->status);
         return 0;
@@ -255,6 +349,7 @@ static int on_event(struct rdt_socket *s, const struct rdt_event *event, uint64_
         s->is_refused = false;
         thread_notify_all(s->service->thread, &s->senders);
         return 0;
+    case RDT_EV_CONNECTED:
     case RDT_EV_MOVED:
     case RDT_EV_SEGMENT:
         return 0;
@@ -325,6 +420,27 @@ static uint64_t end_deferrals(struct service *service, uint64_t now_ns)
     return RDT_FOREVER;
 }
 
+static uint64_t earlier(uint64_t a_ns, uint64_t b_ns)
+{
+    return a_ns < b_ns ? a_ns : b_ns;
+}
+
+/* Notices the end of the lingering.  The result is when to look again. */
+static uint64_t linger(struct service *service, struct rdt_endpoint *ep, uint64_t now_ns)
+{
+    if (!is_lingering(service))
+        return RDT_FOREVER;
+    const uint64_t due_ns = rdt_deadline(ep);
+
+    if (service->linger_end_ns == 0)
+        service->linger_end_ns = now_ns + LINGER_NS;
+    if (now_ns < service->linger_end_ns && (due_ns != RDT_FOREVER || rdt_has_output(ep)))
+        return due_ns == RDT_FOREVER ? now_ns : earlier(due_ns, service->linger_end_ns);
+    service->has_lingered = true;
+    notify_sockets(service);
+    return RDT_FOREVER;
+}
+
 static uint64_t step(void *ctx, struct rdt_endpoint *ep, uint64_t now_ns)
 {
     struct service *service = ctx;
@@ -334,6 +450,8 @@ static uint64_t step(void *ctx, struct rdt_endpoint *ep, uint64_t now_ns)
         struct rdt_socket *s = event.kind == RDT_EV_CLOSED ? event.user : rdt_user(ep, event.conn);
         int err = 0;
 
+        if (!s && on_attempt(service, &event))
+            continue;
         /* After a dropped message the later ones are dropped too, so that there is no gap. */
         if (s && !(s->error && event.kind == RDT_EV_MESSAGE))
             err = on_event(s, &event, now_ns);
@@ -352,7 +470,7 @@ static uint64_t step(void *ctx, struct rdt_endpoint *ep, uint64_t now_ns)
     const uint64_t deferred_ns = end_deferrals(service, now_ns);
     const uint64_t trim_ns = buffers_trim(&service->buffers, now_ns);
 
-    return deferred_ns < trim_ns ? deferred_ns : trim_ns;
+    return earlier(earlier(deferred_ns, trim_ns), linger(service, ep, now_ns));
 }
 
 static void on_failure(void *ctx, int error)
@@ -363,8 +481,7 @@ static void on_failure(void *ctx, int error)
     service->has_failed = true;
     service_update_listener_fd(service);
     thread_notify_all(service->thread, &service->acceptors);
-    for (struct rdt_socket *s = list_first(&service->sockets); s; s = list_next(&s->attached))
-        notify_of_end(s);
+    notify_sockets(service);
 }
 
 /* ---------- open and close ---------- */
@@ -472,6 +589,18 @@ int service_open(struct service **out, const struct rdt_socket_config *config,
     return err;
 }
 
+static uint64_t linger_left_ns(struct service *service)
+{
+    rdt_thread_lock(service->thread);
+    const uint64_t end_ns = service->linger_end_ns;
+    const uint64_t now_ns = rdt_thread_now(service->thread);
+
+    rdt_thread_unlock(service->thread);
+    if (end_ns == 0)
+        return LINGER_NS;
+    return end_ns > now_ns ? end_ns - now_ns : 0;
+}
+
 void service_unref(struct service *service)
 {
     const int saved = errno; /* it may belong to the result of a failed dial or close */
@@ -480,7 +609,8 @@ void service_unref(struct service *service)
         return;
     const bool is_inherited = thread_is_inherited(service->thread);
 
-    rdt_thread_stop(service->thread, LINGER_NS);
+    rdt_thread_stop(service->thread, linger_left_ns(service));
+    rdt_interrupt_free(service->dial.interrupt);
     if (!is_inherited) /* a fork may have caught them in the middle of a change */
         buffers_close(&service->buffers);
     free(service);

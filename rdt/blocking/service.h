@@ -7,6 +7,7 @@
  * the sockets it accepted, or owned by one dialled socket.  The thread's lock guards everything.
  */
 
+#include "cause.h"
 #include "readiness.h"
 #include "rxqueue.h"
 #include "thread_driver.h"
@@ -44,13 +45,25 @@ struct rdt_socket {
     uint64_t tcp_dead_ns;         /* replaces the limits on silence because of TCP; 0: they apply */
     struct rdt_stats final_stats; /* valid once has_ended */
     enum rdt_closed reason;
-    int error; /* what calls return; set when the connection ends or is aborted */
-    bool is_connected;
-    bool is_refused; /* the endpoint has refused a message, and has not had capacity since */
-    bool has_ended;  /* the endpoint no longer refers to the socket */
+    int error;             /* what calls return; set when the connection ends or is aborted */
+    bool is_dialling;      /* it has no connection yet, and may still get one */
+    bool is_shutting_down; /* rdt_socket_shutdown was called, and no abort since */
+    bool is_refused;       /* the endpoint has refused a message, and has not had capacity since */
+    bool has_ended;        /* the endpoint no longer refers to the socket */
     bool has_undelivered;
     bool has_peer_aborted;
     bool has_peer_exited;
+};
+
+/* The state of a dial.  Its socket gets a connection only once a handshake has succeeded. */
+struct dial {
+    struct rdt_conn attempt;
+    struct rdt_socket *socket; /* gets the attempt's connection; NULL: it is no longer wanted */
+    bool has_attempt_ended;
+    enum rdt_closed reason;          /* of that end */
+    struct rdt_interrupt *interrupt; /* of `thread`; NULL: the program's own thread dials */
+    pthread_t thread;
+    char why[CAUSE_MAX]; /* empty unless the dial has failed */
 };
 
 struct service {
@@ -69,15 +82,19 @@ struct service {
     uint32_t backlog_max;
     struct waitlist acceptors; /* each connection notifies one of them */
     struct list sockets;       /* of struct rdt_socket */
+    uint32_t open_count;       /* those of them that have not ended */
     struct list deferring;     /* sockets whose rxqueue began to defer, the earliest first */
     struct loop_mode mode;
     uint64_t review_ns;            /* when to adapt the limits to TCP next */
     struct rdt_socket *unreviewed; /* where the present review continues; NULL: it is complete */
     struct readiness readiness;    /* of the listener */
     bool is_listening;
-    bool has_failed;             /* the thread has stopped because of a socket error */
-    enum rdt_closed dial_reason; /* of the last failed attempt */
-    int network_error;           /* loop_network_error at the last step */
+    bool has_failed; /* the thread has stopped because of a socket error */
+    /* A port without a listener and open sockets lingers, to repeat or answer a lost CLOSE. */
+    uint64_t linger_end_ns; /* 0: that has not begun */
+    bool has_lingered;
+    struct dial dial;
+    int network_error; /* loop_network_error at the last step */
 };
 
 struct rdt_listener {
@@ -91,9 +108,14 @@ void service_unref(struct service *service);
 
 uint64_t service_deadline(const struct service *service, uint64_t timeout_ns);
 
-/* A socket for the connection.  NULL: out of memory, and the connection was aborted. */
-struct rdt_socket *service_attach(struct service *service, struct rdt_endpoint *ep,
-                                  struct rdt_conn conn);
+/* A socket that is dialling.  NULL: out of memory. */
+struct rdt_socket *service_attach(struct service *service, struct rdt_endpoint *ep);
+
+/* Ends a socket that is dialling.  Later calls return `error` unless it was aborted. */
+void service_fail_dial(struct rdt_socket *s, int error, const char *why);
+
+/* Without the lock.  Interrupts and joins the thread of rdt_dial_start, if there is one. */
+void service_stop_dialling(struct service *service);
 
 struct rdt_path service_path(const struct service *service, const struct rdt_addr *peer);
 bool service_is_tcp(const struct rdt_socket *s);
@@ -108,6 +130,15 @@ void service_update_listener_fd(struct service *service);
 
 /* Ends the connection; later calls return `error` unless it had ended before. */
 void service_abort(struct rdt_socket *s, int error);
+
+/* Refuses further messages, and ends the connection in order once the peer has the queued ones. */
+void service_shut_down(struct rdt_socket *s);
+
+/* Whether a shutdown has nothing left to wait for. */
+bool service_is_shut_down(const struct rdt_socket *s);
+
+/* Brings the descriptor up to date, and wakes every thread that waits on the socket. */
+void service_notify_all(struct rdt_socket *s);
 
 /* Aborts, waits until the endpoint has returned the socket's buffers, and frees the socket. */
 void service_detach(struct rdt_socket *s);

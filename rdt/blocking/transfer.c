@@ -22,6 +22,8 @@ static int explain(const struct rdt_socket *s, int err)
 
     if (!err || !s->error || !is_about_end)
         return cause_from_code(err);
+    if (s->service->dial.why[0])
+        return cause_record(err, "%s", s->service->dial.why);
     if (s->error == RDT_ELIMIT)
         return cause_record(err,
                             "%sthe peer sent a message longer than message_max, %" PRIu64 " bytes",
@@ -52,7 +54,9 @@ static int try_send(struct rdt_socket *s, struct rdt_endpoint *ep, struct txmsg 
 
     if (s->error)
         return s->error;
-    if (s->unacked_bytes >= s->limit.bytes)
+    if (s->is_shutting_down)
+        return RDT_ECLOSED;
+    if (s->is_dialling || s->unacked_bytes >= s->limit.bytes)
         return RDT_EAGAIN;
     err = rdt_send(ep, s->conn, &message, rdt_thread_now(s->service->thread));
     if (err == RDT_EAGAIN || err == RDT_ECONN) { /* RDT_EV_WRITABLE or RDT_EV_CLOSED will follow */
@@ -221,37 +225,37 @@ void rdt_socket_abort(struct rdt_socket *s)
     if (is_inherited(s))
         return;
     rdt_thread_lock(s->service->thread);
+    s->is_shutting_down = false;
     service_abort(s, RDT_ECLOSED);
+    service_notify_all(s);
     rdt_thread_unlock(s->service->thread);
 }
 
-/* Ends a flushed connection in order.  The lock must be held. */
+/* The lock must be held. */
 static int shut_down(struct rdt_socket *s, uint64_t until_ns)
 {
-    struct rdt_thread *t = s->service->thread;
     int err = 0;
 
     /* An interrupted sender may have had more to send, so its stream is not complete. */
     if (interrupt_is_raised())
         return RDT_EINTR;
-    if (rdt_shutdown(s->rx.ep, s->conn, rdt_thread_now(t)) == 0)
-        rdt_thread_wake(t);
-    while (!err && !s->has_ended)
-        err = thread_wait(t, &s->observers, until_ns);
-    return err;
+    service_shut_down(s);
+    while (!err && !service_is_shut_down(s))
+        err = thread_wait(s->service->thread, &s->observers, until_ns);
+    return !err && s->has_undelivered ? RDT_ABORTED : err;
 }
 
 int rdt_socket_shutdown(struct rdt_socket *s, uint64_t timeout_ns)
 {
     const uint64_t until_ns = service_deadline(s->service, timeout_ns);
-    int err = rdt_socket_flush(s, timeout_ns);
 
-    if (err)
-        return err;
+    if (is_inherited(s))
+        return cause_from_code(RDT_EFORKED);
     rdt_thread_lock(s->service->thread);
-    err = shut_down(s, until_ns);
+    const int err = explain(s, shut_down(s, until_ns));
+
     rdt_thread_unlock(s->service->thread);
-    return cause_from_code(err);
+    return err;
 }
 
 int rdt_socket_close(struct rdt_socket *s, uint64_t timeout_ns)
@@ -269,6 +273,7 @@ int rdt_socket_close(struct rdt_socket *s, uint64_t timeout_ns)
         service_unref(service);
         return cause_from_code(RDT_EFORKED);
     }
+    service_stop_dialling(service);
     until_ns = service_deadline(service, timeout_ns);
     err = rdt_socket_flush(s, timeout_ns);
     rdt_thread_lock(service->thread);
@@ -282,7 +287,9 @@ int rdt_socket_close(struct rdt_socket *s, uint64_t timeout_ns)
 
 void rdt_socket_peer(const struct rdt_socket *s, struct rdt_addr *out)
 {
+    rdt_thread_lock(s->service->thread);
     *out = s->peer;
+    rdt_thread_unlock(s->service->thread);
 }
 
 int rdt_socket_prefer_tcp(struct rdt_socket *s)

@@ -11,7 +11,7 @@ set(pages rdt.7 rdt_open.3 rdt_connect.3 rdt_send.3 rdt_input.3 rdt_addr_parse.3
   rdt_link_model_load.3 rdt_conn_stats.3 rdt_key_read.3)
 if(RDT_URING)
   list(APPEND pages rdt_uring_open.3 rdt_uring_open_tcp.3 rdt_thread_start.3 rdt_dial.3
-    rdt_listen_primary.3 rdt_interrupt_open.3 rdt_socket_fd.3)
+    rdt_dial_start.3 rdt_listen_primary.3 rdt_interrupt_open.3 rdt_socket_fd.3)
 endif()
 if(TARGET rdt-cat)
   list(APPEND pages rdt-cat.1)

@@ -49,4 +49,4 @@ field it does not know.
 *rdt_addr_parse*(3), *rdt_conn_stats*(3), *rdt_link_open*(3),
 *rdt_link_model_load*(3),
 *rdt_uring_open_tcp*(3), *rdt_listen_primary*(3), *rdt_interrupt_open*(3),
-*rdt_socket_fd*(3)
+*rdt_socket_fd*(3), *rdt_dial_start*(3)

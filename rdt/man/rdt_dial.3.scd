@@ -92,8 +92,9 @@ for reuse, for at most 2 s.
 *rdt_socket_flush*() waits until everything is acknowledged.
 *rdt_socket_close*() flushes, closes, and frees the socket whatever the result.
 The last close on a port may take up to 2 s longer to notify the peer.
-*rdt_socket_shutdown*() flushes and closes but keeps the socket, so it can be
-repeated after a timeout.
+*rdt_socket_shutdown*() does all of that but keeps the socket, and further sends
+return *RDT_ECLOSED*. After a timeout it continues in the background and can be
+repeated; see *rdt_socket_fd*(3).
 *rdt_socket_abort*() ends the connection and waiting calls at once; the socket
 must still be closed.
 
@@ -150,4 +151,4 @@ text is valid until that thread's next failure or its end.
 
 # SEE ALSO
 
-*rdt*(7), *rdt_socket_fd*(3), *rdt-cat*(1)
+*rdt*(7), *rdt_dial_start*(3), *rdt_socket_fd*(3), *rdt-cat*(1)

@@ -37,9 +37,16 @@ write or close the descriptor. *rdt_socket_close*() and *rdt_listener_close*()
 close it, so remove it from an event loop first. To wake a thread that polls,
 call *rdt_socket_abort*() or *rdt_listener_abort*().
 
-Acknowledgements do not show on the descriptor. To close without waiting and
-without losing messages, repeat *rdt_socket_shutdown*() with a timeout of 0 from
-a timer, until it no longer returns *RDT_ETIMEDOUT*.
+*rdt_dial_start*(3) connects without waiting. To close without waiting and
+without losing messages, call *rdt_socket_shutdown*() with a timeout of 0. While
+that returns *RDT_ETIMEDOUT*, poll for *POLLOUT* and call it again. The socket is
+not writable until the shutdown is complete, and until then readable only while
+a message is queued. After that, *rdt_socket_close*() does not wait.
+
+Do the same with a connection that has ended or that you have aborted, because
+the last close on a port otherwise lingers for up to 2 s. A shutdown lasts as
+long as a live peer does not read; to give up, abort the socket and continue.
+*rdt_listener_close*() lingers too if none of its sockets is left.
 
 In the child of a fork, an inherited descriptor shows the state of the parent's
 object. Closing the object there closes only the child's copy.
@@ -51,4 +58,4 @@ The descriptor, *RDT_EFORKED*, or *RDT_ESYS* with _errno_ set, for example to
 
 # SEE ALSO
 
-*rdt*(7), *rdt_dial*(3)
+*rdt*(7), *rdt_dial*(3), *rdt_dial_start*(3)

@@ -9,7 +9,9 @@
 #include <poll.h>
 #include <pthread.h>
 #include <rdt/socket.h>
+#include <rdt/tcp.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/resource.h>
@@ -166,6 +168,185 @@ START_TEST(poll__every_end_makes_a_socket_ready)
 }
 END_TEST
 
+/* Ends the connection as an event loop does, and returns the result of the shutdown. */
+static int shut_down_by_polling(struct rdt_socket *s)
+{
+    const int err = rdt_socket_shutdown(s, 0);
+
+    if (err != RDT_ETIMEDOUT)
+        return err;
+    await(rdt_socket_fd(s), POLLOUT);
+    return rdt_socket_shutdown(s, 0);
+}
+
+static void expect_finished_server(void)
+{
+    await(rdt_socket_fd(server), POLLIN);
+    ck_assert_int_eq(try_receive(server), RDT_ECLOSED);
+    ck_assert(rdt_socket_peer_finished(server));
+}
+
+/* The server takes the second message only once it has read the first. */
+static void start_stalled_shutdown(void)
+{
+    config.buffer_bytes = 1;
+    start();
+    ck_assert_int_eq(rdt_socket_send(client, pattern, LARGE, 0), 0);
+    ck_assert_int_eq(rdt_socket_flush(client, RDT_FOREVER), 0);
+    ck_assert_int_eq(rdt_socket_send(client, pattern, LARGE, 0), 0);
+    ck_assert_int_eq(rdt_socket_shutdown(client, 0), RDT_ETIMEDOUT);
+    ck_assert_int_eq(state_of(rdt_socket_fd(client)), 0);
+}
+
+START_TEST(poll__a_shutdown_continues_in_the_background)
+{
+    start_stalled_shutdown();
+    ck_assert_int_eq(rdt_socket_send(client, pattern, 1, 0), RDT_ECLOSED);
+    expect(LARGE, RDT_FOREVER);
+    expect(LARGE, RDT_FOREVER);
+    expect_finished_server();
+    await(rdt_socket_fd(client), POLLIN);
+    ck_assert_int_eq(rdt_socket_shutdown(client, 0), 0);
+}
+END_TEST
+
+START_TEST(poll__a_shutdown_that_either_side_aborts_reports_the_loss)
+{
+    start_stalled_shutdown();
+    rdt_socket_abort(_i ? server : client);
+    ck_assert_int_eq(shut_down_by_polling(client), RDT_ABORTED);
+    expect(LARGE, RDT_FOREVER);
+    await(rdt_socket_fd(server), POLLIN);
+    ck_assert_int_eq(try_receive(server), RDT_ECLOSED);
+    ck_assert(!rdt_socket_peer_finished(server));
+}
+END_TEST
+
+static atomic_int deaf_port; /* what arrives there is dropped; 0: none */
+
+/* The client's CLOSE gets no answer until the server hears again. */
+START_TEST(poll__a_shutdown_includes_the_lingering)
+{
+    struct rdt_addr local;
+
+    driver.backend = RDT_BACKEND_EPOLL;
+    driver.impair = "delay=40ms"; /* so that the repeats fill the time for lingering */
+    start();
+    const int fd = rdt_socket_fd(client);
+
+    rdt_listener_address(listener, &local);
+    deaf_port = local.port;
+    ck_assert_int_eq(rdt_socket_shutdown(client, 0), RDT_ETIMEDOUT);
+    ck_assert_int_eq(rdt_socket_receive(client, NULL, 0, &(size_t){0}, RDT_FOREVER), RDT_ECLOSED);
+    ck_assert_int_eq(state_of(fd), 0);
+    rdt_socket_abort(client);
+    ck_assert_int_eq(state_of(fd), POLLIN | POLLOUT);
+    ck_assert_int_eq(rdt_socket_shutdown(client, 0), RDT_ETIMEDOUT);
+    ck_assert_int_eq(state_of(fd), 0);
+    deaf_port = 0;
+    ck_assert_int_eq(shut_down_by_polling(client), 0);
+    expect_finished_server();
+}
+END_TEST
+
+/* By number, by name, and with TCP allowed. */
+START_TEST(poll__a_loop_dials_sends_and_closes)
+{
+    char address[RDT_ADDR_TEXT_MAX];
+    struct rdt_addr local;
+    struct rdt_addr peer;
+
+    ck_assert_int_eq(rdt_listen_tcp(&listener, "127.0.0.1:0", &config), 0);
+    rdt_listener_address(listener, &local);
+    snprintf(address, sizeof address, "%s:%u", _i == 1 ? "localhost" : "127.0.0.1", local.port);
+    if (_i == 2)
+        ck_assert_int_eq(rdt_dial_tcp_start(&client, address, &config, RDT_FOREVER), 0);
+    else
+        ck_assert_int_eq(rdt_dial_start(&client, address, &config, RDT_FOREVER), 0);
+    memset(address, 0, sizeof address);
+    await(rdt_socket_fd(client), POLLOUT);
+    rdt_socket_peer(client, &peer);
+    ck_assert_uint_eq(peer.port, local.port);
+    ck_assert_int_eq(rdt_socket_send(client, pattern, LARGE, 0), 0);
+    ck_assert_int_eq(shut_down_by_polling(client), 0);
+    ck_assert_int_eq(rdt_accept(listener, &server, RDT_FOREVER), 0);
+    expect(LARGE, 0);
+    expect_finished_server();
+}
+END_TEST
+
+static void start_dial_to_deaf_listener(uint64_t timeout_ns)
+{
+    char address[RDT_ADDR_TEXT_MAX];
+    struct rdt_addr local;
+
+    driver.backend = RDT_BACKEND_EPOLL;
+    ck_assert_int_eq(rdt_listen(&listener, "127.0.0.1:0", &config), 0);
+    rdt_listener_address(listener, &local);
+    rdt_addr_format(&local, address);
+    deaf_port = local.port;
+    ck_assert_int_eq(rdt_dial_start(&client, address, &config, timeout_ns), 0);
+}
+
+START_TEST(poll__a_dial_is_not_ready_until_it_ends)
+{
+    start_dial_to_deaf_listener(RDT_FOREVER);
+    ck_assert_int_eq(state_of(rdt_socket_fd(client)), 0);
+    ck_assert_int_eq(rdt_socket_send(client, pattern, 1, 0), RDT_ETIMEDOUT);
+    ck_assert_int_eq(try_receive(client), RDT_ETIMEDOUT);
+    ck_assert(!rdt_socket_ended(client, NULL));
+    if (_i == 0) {
+        deaf_port = 0;
+        ck_assert_int_eq(rdt_socket_send(client, pattern, 1, RDT_FOREVER), 0);
+    } else if (_i == 1) {
+        rdt_socket_abort(client);
+        ck_assert_int_eq(state_of(rdt_socket_fd(client)), POLLIN | POLLOUT);
+        ck_assert_int_eq(try_receive(client), RDT_ECLOSED);
+    } else if (_i == 2) {
+        ck_assert_int_eq(shut_down_by_polling(client), 0);
+    }
+    ck_assert_int_eq(rdt_socket_close(client, RDT_FOREVER), 0);
+    client = NULL;
+    deaf_port = 0;
+}
+END_TEST
+
+static void expect_failed_dial(int err, enum rdt_closed expected_reason, const char *text)
+{
+    enum rdt_closed reason;
+
+    await(rdt_socket_fd(client), POLLOUT);
+    ck_assert_int_eq(rdt_socket_send(client, pattern, 1, 0), err);
+    ck_assert_int_eq(try_receive(client), err);
+    ck_assert_msg(strstr(rdt_last_error(), text), "%s", rdt_last_error());
+    ck_assert(rdt_socket_ended(client, &reason));
+    ck_assert_int_eq(reason, expected_reason);
+    ck_assert_int_eq(shut_down_by_polling(client), 0);
+    rdt_socket_close(client, 0);
+    client = NULL;
+}
+
+START_TEST(poll__a_failed_dial_is_ready_and_explained)
+{
+    static const uint8_t key[32] = {1};
+    char address[RDT_ADDR_TEXT_MAX];
+    struct rdt_addr local;
+
+    start_dial_to_deaf_listener(0);
+    expect_failed_dial(RDT_ECONN, RDT_CLOSED_TIMEOUT, "no response");
+    deaf_port = 0;
+    ck_assert_int_eq(rdt_dial_start(&client, "127.0.0.1:0", &config, 0), RDT_EINVAL);
+    ck_assert_ptr_null(client);
+    ck_assert_int_eq(rdt_dial_start(&client, "localhost:0", &config, 0), 0);
+    expect_failed_dial(RDT_EINVAL, RDT_CLOSED_LOCAL, "needs a host and a port");
+    rdt_listener_address(listener, &local);
+    rdt_addr_format(&local, address);
+    endpoint.key = key;
+    ck_assert_int_eq(rdt_dial_start(&client, address, &config, RDT_FOREVER), 0);
+    expect_failed_dial(RDT_EREFUSED, RDT_CLOSED_KEY_UNEXPECTED, "key");
+}
+END_TEST
+
 static atomic_int failing_port; /* 0 lets all calls through */
 
 int real_recvmmsg(int fd, struct mmsghdr *messages, unsigned count, int flags,
@@ -179,10 +360,18 @@ int failing_recvmmsg(int fd, struct mmsghdr *messages, unsigned count, int flags
     struct sockaddr_in6 local = {0}; /* IPv4 has its port in the same place */
     socklen_t len = sizeof local;
 
-    if (failing_port == 0 || getsockname(fd, (struct sockaddr *)&local, &len) < 0 ||
-        ntohs(local.sin6_port) != failing_port)
-        return real_recvmmsg(fd, messages, count, flags, timeout);
-    errno = EFAULT;
+    getsockname(fd, (struct sockaddr *)&local, &len);
+    const int port = ntohs(local.sin6_port);
+
+    if (port != 0 && port == failing_port) {
+        errno = EFAULT;
+        return -1;
+    }
+    const int result = real_recvmmsg(fd, messages, count, flags, timeout);
+
+    if (result <= 0 || port != deaf_port)
+        return result;
+    errno = EAGAIN;
     return -1;
 }
 
@@ -430,6 +619,12 @@ int main(void)
     tcase_add_test(tcase, poll__a_listener_is_readable_while_accept_would_not_wait);
     tcase_add_test(tcase, poll__a_socket_is_readable_until_its_last_message_is_taken);
     tcase_add_loop_test(tcase, poll__every_end_makes_a_socket_ready, 0, 3);
+    tcase_add_test(tcase, poll__a_shutdown_continues_in_the_background);
+    tcase_add_loop_test(tcase, poll__a_shutdown_that_either_side_aborts_reports_the_loss, 0, 2);
+    tcase_add_test(tcase, poll__a_shutdown_includes_the_lingering);
+    tcase_add_loop_test(tcase, poll__a_loop_dials_sends_and_closes, 0, 3);
+    tcase_add_loop_test(tcase, poll__a_dial_is_not_ready_until_it_ends, 0, 4);
+    tcase_add_test(tcase, poll__a_failed_dial_is_ready_and_explained);
     tcase_add_test(tcase, poll__a_failure_of_the_port_makes_its_objects_ready);
     tcase_add_loop_test(tcase, poll__a_full_queue_is_not_writable_until_the_peer_reads, 0, 2);
     tcase_add_test(tcase, poll__edge_triggered_epoll_misses_no_message);

@@ -46,8 +46,8 @@ enum {
 };
 
 /* The version of these headers.  The number is major * 10000 + minor * 100 + patch. */
-#define RDT_VERSION        "0.9.0"
-#define RDT_VERSION_NUMBER 900
+#define RDT_VERSION        "0.10.0"
+#define RDT_VERSION_NUMBER 1000
 
 /* The version of the library in use. */
 RDT_API const char *rdt_version(void);

@@ -87,6 +87,15 @@ RDT_API int rdt_dial(struct rdt_socket **out, const char *address,
                      const struct rdt_socket_config *config, uint64_t timeout_ns);
 
 /*
+ * As rdt_dial, but it returns a socket at once, and looks up the host and connects in the
+ * background.  Until then a send or a receive waits, the descriptor is not ready, and an abort, a
+ * shutdown or a close gives up.  After a failure, a send or a receive returns rdt_dial's error,
+ * but RDT_ECONN in place of RDT_ETIMEDOUT and RDT_ESYS.  The socket must be closed in any case.
+ */
+RDT_API int rdt_dial_start(struct rdt_socket **out, const char *address,
+                           const struct rdt_socket_config *config, uint64_t timeout_ns);
+
+/*
  * After a connection has ended, calls return RDT_ECLOSED if either side closed it, RDT_ELIMIT if
  * the peer exceeded message_max, RDT_ENOMEM if a message found no memory, and otherwise RDT_ECONN.
  * Messages that arrived before the end can still be received.
@@ -111,6 +120,7 @@ RDT_API int rdt_socket_unreceive(struct rdt_socket *s, const void *bytes, size_t
  * Returns a descriptor for poll, select or epoll, or RDT_ESYS.  It is readable while a message is
  * queued, writable while the send queue has capacity, and both once the connection has ended.
  * Then receive or send with a timeout of 0; after RDT_ETIMEDOUT, poll again.
+ * During a shutdown it is not writable, and the end shows only once the shutdown is complete.
  *
  * The first call opens it, and rdt_socket_close closes it.  Do not read, write or close it.
  */
@@ -122,13 +132,19 @@ RDT_API int rdt_socket_flush(struct rdt_socket *s, uint64_t timeout_ns);
 /* Ends the connection now, which also ends calls that wait in other threads. */
 RDT_API void rdt_socket_abort(struct rdt_socket *s);
 
-/* Flushes and ends the connection as rdt_socket_close does, but keeps the socket.  After
- * RDT_ETIMEDOUT, call it again to keep waiting. */
+/*
+ * Flushes and ends the connection as rdt_socket_close does, but keeps the socket.  Further sends
+ * return RDT_ECLOSED.  After RDT_ETIMEDOUT the shutdown continues in the background: call it again
+ * to keep waiting, or when the descriptor is writable.  Once it has returned 0 or RDT_ABORTED,
+ * rdt_socket_close does not wait.  That also holds for a connection that had ended before.
+ */
 RDT_API int rdt_socket_shutdown(struct rdt_socket *s, uint64_t timeout_ns);
 
-/* Flushes, ends the connection and frees the socket whatever the result, which is the flush's. */
+/* Flushes, ends the connection and frees the socket whatever the result, which is the flush's.
+ * The last close on a port lingers for up to 2 s beyond the timeout, in case a CLOSE is lost. */
 RDT_API int rdt_socket_close(struct rdt_socket *s, uint64_t timeout_ns);
 
+/* All zero until a socket of rdt_dial_start has connected. */
 RDT_API void rdt_socket_peer(const struct rdt_socket *s, struct rdt_addr *out);
 
 /* Returns false if the connection has not ended. */

@@ -60,6 +60,10 @@ RDT_API int rdt_dial_tcp(struct rdt_socket **out, const char *address,
                          const struct rdt_socket_config *config, uint64_t timeout_ns,
                          struct rdt_path *path);
 
+/* As rdt_dial_start, with TCP allowed. */
+RDT_API int rdt_dial_tcp_start(struct rdt_socket **out, const char *address,
+                               const struct rdt_socket_config *config, uint64_t timeout_ns);
+
 /* As rdt_uring_prefer_tcp.  RDT_EINVAL: the socket was not dialled with TCP allowed. */
 RDT_API int rdt_socket_prefer_tcp(struct rdt_socket *s);
 
