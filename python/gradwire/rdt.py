@@ -6,10 +6,12 @@ import logging
 import math
 import numbers
 import os
+import sys
 import threading
 import time
 import weakref
-from collections.abc import Callable, Iterator
+from collections import deque
+from collections.abc import AsyncIterator, Callable, Iterator
 from ctypes import byref, c_char_p, c_size_t, c_uint64, c_void_p
 from typing import Any, NoReturn, Self, TypeVar
 
@@ -17,7 +19,7 @@ from ._addresses import Address, address_text
 from ._daemon_call import DaemonCall
 from ._keys import KeyFile, key_path
 from ._native import library
-from ._waiting import GRACE_S, SLICE_S, call_interruptibly, current_interrupt, handles_signals, slices, wait_in_cleanup
+from ._waiting import SLICE_S, call_interruptibly, current_interrupt, handles_signals, slices, wait_in_cleanup
 from .errors import Error, InputError, PeerError, Timeout
 
 
@@ -49,7 +51,7 @@ _TEXT_MAX = 256
 _CONNECTIONS_MAX = 1 << 20
 _GUESS_MIN, _GUESS_MAX = 2048, 1 << 18  # bytes that a receive provides before it knows the length
 _NO_LENGTH = c_size_t(-1).value
-_LINGER_S = 5
+_LINGER_S = 5  # how long queued messages may take after an exception, or without a close
 _OUTAGE_S = 60  # how long `close` waits for a silent peer that has all messages
 _FOREVER_NS = 2**64 - 1
 _SILENCE_MIN_S = 0.1
@@ -191,29 +193,135 @@ def _dial_tcp(address: str, timeout: float | None, config: _Config, name: str = 
     raise error
 
 
-def _free(name: str, *arguments: object, is_hurried: bool = False) -> None:
-    """librdt repeats an unanswered CLOSE for up to 2 s, which is too long after Ctrl-C. An interrupt prevents that."""
-    with contextlib.ExitStack() as block:
-        if is_hurried or current_interrupt():
-            block.enter_context(Interrupt()).set()
+def _free_at_once(name: str, *arguments: object) -> None:
+    """librdt would repeat an unanswered CLOSE for up to 2 s. An interrupt prevents that."""
+    with Interrupt() as interrupt:
+        interrupt.set()
         _function(name)(*arguments)
 
 
+def _is_in_event_loop() -> bool:
+    if asyncio := sys.modules.get("asyncio"):
+        with contextlib.suppress(RuntimeError):
+            return bool(asyncio.get_running_loop())
+    return False
+
+
+def _in_background(call: Callable[[], None]) -> None:
+    """The end of the process waits for the call."""
+    try:
+        threading.Thread(target=call, name="rdt close", daemon=False).start()
+    except RuntimeError:  # Python 3.12 starts no thread at exit.
+        call()
+
+
+def _is_out_of_time(error: BaseException | None) -> bool:
+    """Whether a timeout, a cancellation or an interrupt has led to the error."""
+    cancelled = getattr(sys.modules.get("asyncio"), "CancelledError", ())
+    while error is not None:
+        if isinstance(error, (TimeoutError, KeyboardInterrupt, Interrupted, cancelled)):
+            return True
+        error = error.__context__
+    return False
+
+
 class _Closing:
-    """Ends a connection in order and frees its socket. Ctrl-C ends the wait."""
+    """Ends a connection and frees its socket. Ctrl-C ends the waits.
+
+    The peer takes an orderly end to mean that the sender has finished. Only the program knows that, so an endpoint that
+    is merely dropped delivers its messages and then aborts.
+    """
 
     def __init__(self, socket: c_void_p) -> None:
         self._socket = socket
-        self.linger_s: float = _LINGER_S
-        self.is_hurried = False  # for a thread that does not see the Ctrl-C
+        self.is_finished = False
+        self.wait_s: float | None = None  # how long the caller can wait; None: the endpoint was dropped
 
     def __call__(self) -> None:
+        if self.wait_s is not None:
+            self._end(self.wait_s)
+        elif _is_in_event_loop():
+            _in_background(self._end_dropped)
+        else:
+            self._end_dropped()
+
+    def _wait(self, name: str, timeout: float) -> bool:
+        """Returns False if the time was too short."""
+        def is_done(wait_s: float) -> bool:
+            if current_interrupt() and not self.is_finished:
+                return True
+            return bool(_function(name)(self._socket, _nanoseconds(wait_s)) != _ETIMEDOUT)
+
+        return wait_in_cleanup(is_done, timeout) or current_interrupt() is not None
+
+    def _end_dropped(self) -> None:
         try:
-            shut_down = _function("socket_shutdown")
-            wait_in_cleanup(lambda wait_s: shut_down(self._socket, _nanoseconds(wait_s)) != _ETIMEDOUT,
-                            GRACE_S if self.is_hurried else self.linger_s)
+            self._wait("socket_flush", _LINGER_S)
         finally:
-            _free("socket_close", self._socket, _nanoseconds(0), is_hurried=self.is_hurried)
+            self._end(_LINGER_S)
+
+    def _end(self, wait_s: float) -> None:
+        """If the caller cannot wait long enough to repeat a lost CLOSE, a thread does that."""
+        needs_longer = False
+        try:
+            if not self.is_finished:
+                _function("socket_abort")(self._socket)
+            needs_longer = not self._wait("socket_shutdown", wait_s) and wait_s < _LINGER_S
+        finally:
+            if needs_longer:
+                _in_background(lambda: self._end(_LINGER_S))
+            else:
+                _free_at_once("socket_close", self._socket, _nanoseconds(0))
+
+
+class _ListenerClosing:
+    """Frees a listener, which lingers if it is the last user of its port. Ctrl-C ends the wait."""
+
+    def __init__(self, listener: c_void_p) -> None:
+        self._listener = listener
+        self.is_dropped = True
+
+    def __call__(self) -> None:
+        if current_interrupt():
+            _free_at_once("listener_close", self._listener)
+        elif not self.is_dropped:
+            _call_interruptibly(self._free)
+        elif _is_in_event_loop():
+            _in_background(self._free)
+        else:
+            self._free()  # The garbage collector may hold a lock that a thread would need.
+
+    def _free(self) -> None:
+        _function("listener_close")(self._listener)
+
+
+class _Turns:
+    """Lets the tasks of an event loop through one at a time, in order. Unlike a lock, it is not tied to one loop."""
+
+    def __init__(self) -> None:
+        self._queues: dict[object, deque[Any]] = {}  # of asyncio.Event, for each loop that has any
+
+    @property
+    def is_idle(self) -> bool:
+        return not self._queues
+
+    @contextlib.asynccontextmanager
+    async def take(self) -> AsyncIterator[None]:
+        import asyncio
+
+        loop, turn = asyncio.get_running_loop(), asyncio.Event()
+        queue = self._queues.setdefault(loop, deque())
+        queue.append(turn)
+        try:
+            if queue[0] is not turn:
+                await turn.wait()
+            yield
+        finally:
+            queue.remove(turn)
+            if queue:
+                queue[0].set()
+            else:
+                del self._queues[loop]
 
 
 class _Attached(threading.local):
@@ -408,7 +516,12 @@ class _Handle:
 
 
 class Endpoint:
-    """One end of a connection, from `Endpoint.connect` or `Listener.accept`. Iterating yields its messages.
+    """One end of a connection, from `Endpoint.connect` or `Listener.accept`. Iterating yields its messages,
+    and raises `PeerError` after the last one unless the peer has finished.
+
+    Only `close` and the normal end of a `with` block tell the peer that this side has finished. An exception that ends
+    the block aborts, and so does dropping the endpoint. Queued messages then get 5 s, but no time after a timeout, a
+    cancellation or Ctrl-C.
 
     With a timeout of 0, a call raises `Timeout` instead of waiting. For asyncio, there are the methods that end in
     `_async`, `async for` and `async with`.
@@ -422,6 +535,7 @@ class Endpoint:
         closing = _Closing(pointer)
         self._handle = _Handle(pointer, closing, before_close=lambda: final_stats.update(_stats(pointer)))
         self._closing = closing
+        self._send_turns = _Turns()
         self._close = self._handle.closer(self)
 
     @classmethod
@@ -519,8 +633,9 @@ class Endpoint:
         _check(status, f"send to {self.peer}")
 
     async def send_async(self, message: bytes | bytearray | memoryview) -> None:
-        """As `send`. If it is cancelled, it has queued nothing."""
-        await self._handle.retry_when_ready("socket_fd", lambda: self.send(message, 0), writing=True)
+        """As `send`. Concurrent calls keep their order. If it is cancelled, it has queued nothing."""
+        async with self._send_turns.take():
+            await self._handle.retry_when_ready("socket_fd", lambda: self.send(message, 0), writing=True)
 
     def receive(self, timeout: float | None = None) -> bytes | None:
         """The next message, or None once the peer has closed the connection. A timeout or Ctrl-C loses no message."""
@@ -547,50 +662,95 @@ class Endpoint:
         """As `receive`. If it is cancelled, for example by `asyncio.wait_for`, the message stays queued."""
         return await self._handle.retry_when_ready("socket_fd", lambda: self.receive(0))
 
-    def close(self, timeout: float | None = None) -> None:
-        """Waits until the peer has every message, and raises if it does not. Closes in either case."""
+    def _end(self, time_left_s: float) -> None:
+        """A near peer answers within the shortest wait, so the port is then free when this returns."""
+        self._closing.wait_s = max(SLICE_S, min(time_left_s, _OUTAGE_S))
+        self._close()
+
+    def _deliver_and_end(self, timeout: float | None, is_finished: bool) -> None:
+        start, time_left_s = time.monotonic(), 0.0
         try:
             if not self._handle.closed:
-                start = time.monotonic()
                 _check(self._handle.call("socket_flush", timeout), f"deliver all messages to {self.peer}")
-                self._closing.linger_s = max(_LINGER_S, min(_time_left(timeout, start), _OUTAGE_S))
+                self._closing.is_finished = is_finished
+                time_left_s = _time_left(timeout, start)
         finally:
-            self._close()
+            self._end(time_left_s)
+
+    def close(self, timeout: float | None = None) -> None:
+        """Waits until the peer has every message, and raises if it does not. Closes in either case.
+
+        The peer sees an abort if it raises, or if it cleans up after Ctrl-C.
+        """
+        self._deliver_and_end(timeout, self._send_turns.is_idle and not current_interrupt())
 
     async def close_async(self, timeout: float | None = None) -> None:
-        """As `close`. Cancelling it aborts the connection."""
-        await _call_async(lambda: self.close(timeout))
+        """As `close`, after the waiting `send_async` calls. It aborts if it is cancelled, or cleans up after that."""
+        import asyncio
+
+        task = asyncio.current_task()
+        if task and task.cancelling() and isinstance(sys.exception(), asyncio.CancelledError):
+            await _call_async(self.abort)
+        else:
+            await self._finish_async(timeout)
+
+    async def _finish_async(self, timeout: float | None) -> None:
+        import asyncio
+
+        start = time.monotonic()
+        try:
+            await asyncio.sleep(0)  # Tasks that were just created may send too.
+            if not self._send_turns.is_idle:
+                async with asyncio.timeout(timeout), self._send_turns.take():
+                    pass
+        except (TimeoutError, asyncio.CancelledError) as error:
+            await _call_async(self.abort)
+            if isinstance(error, TimeoutError):
+                raise Timeout(f"cannot deliver all messages to {self.peer}: timed out") from None
+            raise
+        # An invalid timeout is passed on, to be refused there.
+        time_left_s = _time_left(timeout, start) if timeout and timeout > 0 else timeout
+        await _call_async(lambda: self._deliver_and_end(time_left_s, is_finished=True))
 
     def abort(self, timeout: float = 0) -> None:
         """Closes without an error, after at most `timeout` for queued messages. Calls in other threads end."""
+        start, time_left_s = time.monotonic(), 0.0
         try:
             if not self._handle.closed and not self._handle.is_inherited:
                 self._handle.call("socket_flush", timeout)
                 self._handle.call_once("socket_abort")
+                time_left_s = _time_left(timeout, start)
         finally:
-            self._close()
+            self._end(time_left_s)
 
     def borrowed(self) -> contextlib.AbstractContextManager[c_void_p]:
         """The `struct rdt_socket *`, for C code. It stays valid within the block."""
         return self._handle.borrowed()
 
+    def _check_end(self, message: bytes | None) -> bytes | None:
+        """It must follow the receive directly, whose cause it reports."""
+        if message is None and not self.peer_finished:
+            _check(_ECLOSED, f"receive from {self.peer}")
+        return message
+
     def __iter__(self) -> Iterator[bytes]:
-        return iter(self.receive, None)
+        return iter(lambda: self._check_end(self.receive()), None)
 
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, error_type: object, *_: object) -> None:
-        if error_type:
-            self._close()
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
+        if error is None:
+            self._deliver_and_end(None, self._send_turns.is_idle)
         else:
-            self.close()
+            with contextlib.suppress(Error):  # another thread may close the endpoint at any time
+                self.abort(0 if _is_out_of_time(error) else _LINGER_S)
 
     def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> bytes:
-        message = await self.receive_async()
+        message = self._check_end(await self.receive_async())
         if message is None:
             raise StopAsyncIteration
         return message
@@ -598,12 +758,11 @@ class Endpoint:
     async def __aenter__(self) -> Self:
         return self
 
-    async def __aexit__(self, error_type: object, *_: object) -> None:
-        import asyncio
-
-        if error_type in (asyncio.CancelledError, KeyboardInterrupt):  # Ctrl-C cancels the task of `asyncio.run`.
-            self._closing.is_hurried = True
-        await _call_async(lambda: self.__exit__(error_type))
+    async def __aexit__(self, error_type: object, error: BaseException | None, traceback: object) -> None:
+        if error is None:
+            await self._finish_async(None)
+        else:
+            await _call_async(lambda: self.__exit__(error_type, error, traceback))
 
 
 class Listener:
@@ -626,7 +785,8 @@ class Listener:
         status = _function(name)(byref(pointer), address.encode(), byref(config), *further)
         _check(status, f"listen at {address}", config.why)
         self.address = _address("listener_address", pointer)
-        self._handle = _Handle(pointer, lambda: _free("listener_close", pointer))
+        self._closing = _ListenerClosing(pointer)
+        self._handle = _Handle(pointer, self._closing)
         self._close = self._handle.closer(self)
         self._refusal_times: dict[tuple[str, int], float] = {}
 
@@ -669,6 +829,7 @@ class Listener:
 
     def close(self) -> None:
         """Accepted endpoints stay open."""
+        self._closing.is_dropped = False
         self._close()
 
     def __enter__(self) -> Self:

@@ -11,6 +11,8 @@ foreach(part binary_frames eviction group host_memory init_arrays job_kind join 
   gradwire_script_test(NAME python_${part} LABELS python e2e TIMEOUT 180
     COMMAND ${with_package} python3 tests/python/test_${part}.py)
 endforeach()
+gradwire_script_test(NAME python_rdt_endings LABELS python e2e long TIMEOUT 180
+  COMMAND ${with_package} python3 tests/python/test_rdt_endings.py)
 gradwire_script_test(NAME python_ctrl_c LABELS python e2e TIMEOUT 180
   COMMAND ${with_package} python3 tests/python/test_ctrl_c.py CtrlC)
 gradwire_script_test(NAME python_ctrl_c_members LABELS python e2e long TIMEOUT 180

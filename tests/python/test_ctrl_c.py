@@ -136,6 +136,20 @@ RDT = {
     "Listener.__exit__": inside(listener_with_pending_peer),
 }
 
+
+def idle_endpoint(scene):
+    """It has nothing to deliver, so its end only repeats the last packet."""
+    with listener_with_pending_peer(scene) as server:
+        return server.accept()
+
+
+LINGERING = {
+    "Endpoint.close": blocking(idle_endpoint, rdt.Endpoint.close),
+    "Endpoint.abort": blocking(idle_endpoint, lambda connection: connection.abort(60)),
+    "Endpoint.close at exit": unclosed(endpoint),
+    "Listener.close": RDT["Listener.close"],
+}
+
 # ---------- Group ----------
 
 
@@ -386,6 +400,10 @@ class CtrlC(CtrlCCase):
         in_rdt = [item for name, item in vars(rdt).items() if not name.startswith("_")]
         public = public_calls(*exported, *(item for item in in_rdt if inspect.getmodule(item) is rdt))
         self.check_complete(public, RDT | GROUP | CLUSTER | MODEL | ELASTIC, NEVER_WAIT + ELASTIC_NEVER_WAITS)
+
+    def test_lingering_ends_at_once(self):
+        with mock.patch("ctrl_c_case.PROMISED_S", 0.9):
+            self.check(LINGERING, at_once=4)
 
     def test_every_blocking_call_ends(self):
         TRAINED.append(Model(4, [layers.dense(2)]))

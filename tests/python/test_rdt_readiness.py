@@ -222,8 +222,9 @@ class AsyncioTest(Connected, unittest.IsolatedAsyncioTestCase):
         closing.cancel()
         with self.assertRaisesRegex(gradwire.Error, "closed"):
             await ended
-        async for _ in self.server:
-            pass
+        with self.assertRaisesRegex(gradwire.PeerError, "aborted"):
+            async for _ in self.server:
+                pass
         self.assertFalse(self.server.peer_finished)
 
     async def test_cancelling_a_connect_ends_its_attempts(self):
