@@ -19,6 +19,12 @@ gradwire_script_test(NAME netem_zones LABELS netns TIMEOUT 120
 gradwire_script_test(NAME netem_zone_options LABELS netns slow long TIMEOUT 120
   COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/shared_links.py ${PROJECT_BINARY_DIR}
   counters_and_plot refusals)
+gradwire_script_test(NAME netem_seed_rules LABELS netns TIMEOUT 120
+  COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/seeds.py ${PROJECT_BINARY_DIR}
+  downlinks_inherit_the_seed a_seed_selects_our_engine)
+gradwire_script_test(NAME netem_seeds LABELS netns slow long TIMEOUT 120
+  COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/seeds.py ${PROJECT_BINARY_DIR}
+  runs_differ_and_repeat changed_links_keep_the_seed)
 gradwire_script_test(NAME linkemu LABELS netns TIMEOUT 120
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/linkemu.py ${PROJECT_BINARY_DIR})
 foreach(case up_exec_down loss_counts set_links fractions_warn training product t05_narrow_path)

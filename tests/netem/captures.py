@@ -40,7 +40,7 @@ def check_transfer(*protection):
         cat = BUILD / "bin/rdt-cat"
         receive = ("sh", "-c", '"$@" | cmp - "$0"', original, cat, "-l", ":7700", "-n", *protection)
         send = ("sh", "-c", '"$@" < "$0"', original, cat, "10.77.0.2:7700", *protection)
-        options = ("--link", "loss=5%,delay=1ms", "--pcap", capture, "--counters", counters)
+        options = ("--link", "loss=5%,delay=1ms,seed=0", "--pcap", capture, "--counters", counters)
         yard.net("run", *options, "--", *send, "--", *receive)
         check(stat.S_IMODE(capture.stat().st_mode) == 0o600, "others can read the capture")
 
@@ -67,7 +67,7 @@ def check_repairs(*mode):
     with Yard() as yard:
         capture, bench = yard.path / "run.pcap", BUILD / "bin/rdt-bench"
         words = ("--ip", "10.77.0.2", "--size", "20000", "--count", "40", *mode)
-        options = ("--link", "loss=10%,delay=20ms", "--pcap", capture, "--grace", "0")
+        options = ("--link", "loss=10%,delay=20ms,seed=0", "--pcap", capture, "--grace", "0")
         yard.net("run", *options, "--", bench, "ping", *words, "--", bench, "pong", *words)
         names = ("type", "seq", "symbol", "repair.first", "repair.distance", "ack.restored", "malformed")
         rows = frames(capture, "ip.src", "ip.proto", "_ws.malformed", *(f"librdt.{name}" for name in names))

@@ -42,6 +42,8 @@ from links import Link, profiles  # noqa: E402
 NET = str(ROOT / "tools/netem/net")
 LINKEMU = str(BUILD / "bin-tools/linkemu")
 NOBODY = 65534
+STUDY_LINK = ("--link", "rate=1gbit,delay=500us,seed=0")
+LOSSY = ("--profile", "lossy5", "--link", "seed=0")
 ECHO = """
 import socket, sys
 door = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
@@ -143,9 +145,9 @@ def up_exec_down():
 def two_at_once():
     with Yard() as yard:
         yard.net("up", "a")
-        yard.net("up", "b", "--nodes", 4, "--link", "delay=1ms", "--link", "loss=100%")
+        yard.net("up", "b", "--nodes", 4, "--link", "delay=1ms", "--link", "loss=100%,seed=0")
         first, second = yard.show("a"), yard.show("b")
-        check(second["links"] == ["delay=1ms"] + 3 * ["loss=100%"], str(second["links"]))
+        check(second["links"] == ["delay=1ms"] + 3 * ["loss=100%,seed=0"], str(second["links"]))
         yard.net("down", "a")
         check(not is_running(first["pid"]) and is_running(second["pid"]), "the other one")
         yard.net("down", "--all")
@@ -169,15 +171,15 @@ def set_links():
 def set_command():
     with Yard() as yard:
         yard.net("up", "a", "--link", "delay=1ms", "--link", "mtu=1400", "--engine", "ours")
-        yard.net("set", "a", "all", "--profile", "lossy5", "loss=7%")
-        yard.net("set", "a", 0, "--link", "loss=100%")
+        yard.net("set", "a", "all", "--profile", "lossy5", "loss=7%,seed=0")
+        yard.net("set", "a", 0, "--link", "loss=100%,seed=0")
         yard.net("outage", "a", 0, "900s:1s")
         for says, words in (
                 ("loss=7: expected", (0, "loss=7")), ("nodes 0 to 1", (2, "")), ("0 to 1, or all", ("x", "")),
                 ("requires one SPEC", (0,)), ("one argument", (0, "loss", "5%")),
                 ("MTU of node 1 cannot change", ("all", "mtu=1500"))):
             yard.one_line("set", "a", *words, expect=2, says=says)
-        links = ["loss=100%,outage=900s:1s", "rate=1gbit,delay=500us,jitter=100us,loss=7%,mtu=1400"]
+        links = ["loss=100%,seed=0,outage=900s:1s", "rate=1gbit,delay=500us,jitter=100us,loss=7%,seed=0,mtu=1400"]
         shown = yard.net("show", "a")[0]
         check(yard.show("a")["links"] == links and all(link in shown for link in links), shown)
         yard.net("exec", "a", 0, "--", sys.executable, "-c", TELL)
@@ -203,7 +205,7 @@ def links_are_as_asked():
     with Yard() as yard:
         done = subprocess.run(
             [str(ROOT / "tools/netem/compare"), "--count", "6000", "--link",
-             "loss=5%,delay=8ms,jitter=1ms", "--link", "loss=20%,burst=4,delay=3ms,duplicate=2%"],
+             "loss=5%,delay=8ms,jitter=1ms,seed=0", "--link", "loss=20%,burst=4,delay=3ms,duplicate=2%,seed=0"],
             env=yard.env, capture_output=True, text=True, timeout=LIMIT_S, check=False)
         check(done.returncode == 0 and done.stdout.count("as configured") >= 2,
               done.stdout + done.stderr)
@@ -212,7 +214,7 @@ def links_are_as_asked():
 
 def readme():
     with Yard() as yard:
-        words = manual.command("README", "tools/netem/net")[1:]
+        words = manual.command("README", "tools/netem/net", {r"loss=\S+": r"\g<0>,seed=0"})[1:]
         said = yard.net(*(word.replace("build/", f"{BUILD}/") for word in words))[0]
         check("bytes=3000000" in said, said)
 
@@ -221,7 +223,7 @@ def speed():
     """The speed benchmark runs and reports a rate."""
     with Yard() as yard:
         done = subprocess.run([str(ROOT / "tools/netem/compare"), "--speed", "--link",
-                               "loss=5%,delay=500us,rate=10gbit"], env=yard.env, capture_output=True,
+                               "loss=5%,delay=500us,rate=10gbit,seed=0"], env=yard.env, capture_output=True,
                               text=True, timeout=LIMIT_S, check=False)
         found = re.search(r"(\d+) packets/s per core", done.stdout)
         check(done.returncode == 0 and found, done.stdout + done.stderr)
@@ -580,7 +582,7 @@ def training():
     """Three namespaces through 5 % loss, and one process on loopback: the same weights."""
     with Place() as place, Yard() as yard:
         place.train("alone", "--standalone", 1)
-        _, error = yard.net("run", "--nodes", 3, "--profile", "lossy5", "--logs", place.path / "logs",
+        _, error = yard.net("run", "--nodes", 3, *LOSSY, "--logs", place.path / "logs",
                             "--", COORDINATOR, "train", "run.json", "--listen", "10.77.0.1:7171",
                             "--nodes", 2, *ALL_NODES, "--out", "far", "--", NODE, "--join", "10.77.0.1:7171",
                             "--threads", 1, cwd=place.path)
@@ -594,7 +596,7 @@ def product():
         write_npy(place.path / "a.npy", 200, 150, 1)
         write_npy(place.path / "b.npy", 150, 180, 2)
         finish(place.coordinator("matmul", "a.npy", "b.npy", "-o", "alone.npy", "--standalone", 0))
-        yard.net("run", "--nodes", 3, "--profile", "lossy5", "--logs", place.path / "logs", "--",
+        yard.net("run", "--nodes", 3, *LOSSY, "--logs", place.path / "logs", "--",
                  COORDINATOR, "matmul", "a.npy", "b.npy", "-o", "far.npy", "--listen",
                  "10.77.0.1:7171", "--nodes", 2, "--", NODE, "--join", "10.77.0.1:7171",
                  cwd=place.path)
@@ -619,7 +621,7 @@ def t05_narrow_path():
 
 def study_of(place, yard, **keys):
     return subprocess.run([str(ROOT / "tools/netem/study"), "run.json", "--nodes", "2", "--loss",
-                           "0,20", "--out", "study"], cwd=place.path, env={**yard.env, **keys},
+                           "0,20", *STUDY_LINK, "--out", "study"], cwd=place.path, env={**yard.env, **keys},
                           capture_output=True, text=True, timeout=LIMIT_S, check=False)
 
 
@@ -678,7 +680,8 @@ def study_continues():
                                (os.kill, signal.SIGKILL, -signal.SIGKILL)):
         with Place(train=1, test=1) as place, Yard() as yard:
             stand_in(place, "same", 'echo "$2" >>calls; [ $2 = study/loss-20 ] && mkdir hung && exec sleep 600')
-            words = [ROOT / "tools/netem/study", "run.json", "--loss", "0,20", "--out", "study", "--no-plot"]
+            words = [ROOT / "tools/netem/study", "run.json", "--loss", "0,20", "--out", "study", "--no-plot",
+                     *STUDY_LINK]
             keys = {"cwd": place.path, "env": {**yard.env, "GRADWIRE_BUILD": str(place.path)}, "text": True,
                     "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
             first = subprocess.Popen(words, start_new_session=True, **keys)

@@ -55,7 +55,8 @@ def run(place, link, count, first, others):
     """Node 0 is a server with a perfect link, and the others are behind `link`. Returns all their messages."""
     (place.path / "pause.csv").write_text(PAUSE)
     with networks.Yard() as yard:
-        options = ("--nodes", count, "--link", "", "--link", link, "--grace", "inf", "--counters", "counters")
+        links = ("--link", "", "--link", f"{link},seed=0")
+        options = ("--nodes", count, *links, "--grace", "inf", "--counters", "counters")
         return "".join(yard.net("run", *options, "--", *first, "--", *others, cwd=place.path))
 
 

@@ -53,8 +53,9 @@ def traces():
         with Yard() as yard:
             (yard.path / "my up.csv").write_text("Time (s);Mbps;rtt_ms\n0;100;200\n0,5;100;200\n")
             (yard.path / "my down").write_text("12\n")  # 1 Mbit/s, so the burst takes 0.2 s
-            link = "trace=my up.csv,codel=1s:2s,down.trace=my down"
-            yard.net("up", "a", "--nodes", count, "--profile", "lan", "--link", "", "--link", link, cwd=yard.path)
+            link = "trace=my up.csv,codel=1s:2s,down.trace=my down,seed=0"
+            options = ("--profile", "lan", "--link", "seed=0", "--link", link)
+            yard.net("up", "a", "--nodes", count, *options, cwd=yard.path)
             yard.start("exec", "a", 1, "--", sys.executable, "-c", ECHO).stdout.readline()
             check(burst(yard)[1] > 0.28, "a direction was not applied")
             yard.net("set", "a", 1, "bunch=50ms")
@@ -99,11 +100,11 @@ def plots():
     with Yard() as yard:
         trace, picture = yard.path / "<a&b>.csv", yard.path / "a plot.svg"
         trace.write_text(HEADER + "0,0.2,1,0\n0.2,0.4,1,0\n")
-        words = ("run", "--link", f"trace={trace}", "--plot", picture, "--")
+        words = ("run", "--link", f"trace={trace},seed=0", "--plot", picture, "--")
         script = '"$0" -B "$1" send 10.77.0.2 7000 200 1000 1000 >/dev/null; sleep 0.5; exit 5'
         yard.net(*words, "sh", "-c", script, sys.executable, ROOT / "tools/netem/probe.py", "--", "true", expect=5)
         check(all(len(heights(picture, name)) > 2 for name in ("capacity", "throughput", "queue delay")), "flat")
-        check("trace=<a&b>.csv" in ElementTree.parse(picture).getroot().itertext(), "the settings are missing")
+        check("trace=<a&b>.csv,seed=0" in ElementTree.parse(picture).getroot().itertext(), "no settings")
         picture.unlink()
         run = yard.start(*words, "sh", "-c", "echo ready; exec sleep 600", "--", "true", start_new_session=True)
         run.stdout.readline()
@@ -146,9 +147,8 @@ def record_and_replay():
     """Records a link without root, replays it with the printed command, and records that."""
     with Yard() as yard, Place(train=1, test=1) as place, mock.patch.dict(os.environ, yard.env):
         place.path.chmod(0o777)
-        yard.net(
-            "up", "replay", "--link", "rate=3mbit,delay=20ms,queue=1m", "--link", "rate=12mbit,delay=20ms,loss=10%"
-        )
+        up, down = "rate=3mbit,delay=20ms,queue=1m", "rate=12mbit,delay=20ms,loss=10%,seed=0"
+        yard.net("up", "replay", "--link", up, "--link", down)
         for out in ("first try", "second try"):
             listener = listen(yard, "replay")
             client = as_nobody(False, NET, "record", LISTENER, "--seconds", 6, "--out", out)
@@ -162,7 +162,8 @@ def record_and_replay():
                 is_near = abs(rate - mbit) < mbit / 10 and abs(delay - 20) < 3 and abs(loss - percent) <= 0.7 * percent
                 check(len(rows) == 60 and is_near, f"{out} {direction}: {rate} Mbit/s, {delay} ms, {loss}%")
             yard.net("down", "replay")
-            yard.net(*shlex.split(said.splitlines()[-1])[1:], cwd=place.path)
+            replay = shlex.split(said.splitlines()[-1])[1:]
+            yard.net(*(f"{word},seed=0" if word.startswith("trace=") else word for word in replay), cwd=place.path)
 
 
 def record_interrupted():
@@ -213,7 +214,7 @@ def record_unanswered():
 def compare_with_model():
     links = ("lte", "police=2mbit:30k,delay=5ms", "rate=5mbit,pause=1s:1500ms,down.bunch=30ms", "rate=6mbit,codel")
     with Yard() as yard, Place(train=1, test=1) as place:
-        words = [f"--link={link}" for link in links]
+        words = [f"--link={link},seed=0" for link in links]
         said, _ = finish(place.start(ROOT / "tools/netem/compare", "--count", 4000, *words, env=yard.env))
         check(len(re.findall("ours .* as configured", said)) == len(links), said)
 

@@ -104,7 +104,8 @@ def check_training(root):
         place.train("alone", "--standalone", 0)
         expected = place.hash("alone")
     root.run("gradwire-coordinator train run.json --standalone 2 --impair loss=10% --out a", *ALL_NODES)
-    root.run("gradwire-net-study run.json --nodes 2 --loss 10 --out study", *ALL_NODES)
+    link = "rate=1gbit,delay=500us,seed=0"
+    root.run(f"gradwire-net-study run.json --nodes 2 --loss 10 --link {link} --out study", *ALL_NODES)
     for name in ("a", "study/loss-10"):
         summary = json.loads((root.home / name / "summary.json").read_text())
         check(summary["weights_xxh3"] == expected, f"{name}: {summary}")
@@ -118,7 +119,7 @@ def check_matmul(root):
     a, b = np.random.default_rng(1).integers(-9, 10, (2, 200, 200)).astype("f4")  # sums are exact
     np.save(root.home / "a.npy", a)
     np.save(root.home / "b.npy", b)
-    root.run("gradwire-net run --nodes 3 --profile lossy5 "
+    root.run("gradwire-net run --nodes 3 --profile lossy5 --link seed=0 "
              "-- gradwire-coordinator matmul a.npy b.npy -o c.npy --listen 10.77.0.1:7171 --nodes 2 "
              "-- gradwire-node --join 10.77.0.1:7171")
     check((np.load(root.home / "c.npy") == a @ b).all(), "wrong product")

@@ -75,7 +75,8 @@ def cluster():
 
 
 def netem():
-    assert "RECV bytes=3000000" in run(manual.command("README", "tools/netem/net"))
+    seeded = {r"loss=\S+": r"\g<0>,seed=0"}
+    assert "RECV bytes=3000000" in run(manual.command("README", "tools/netem/net", seeded))
 
 
 def library():

@@ -37,7 +37,8 @@ class ExampleTest(JoinCase):
 
     def test_four_machines_end_with_the_weights_of_one(self):
         alone = result(self.output(sys.executable, EXAMPLE, "--epochs", "1"))
-        command = manual.command("numpy", "tools/netem/net", {r"train\.py": "train.py --epochs 1"})
+        changes = {r"train\.py": "train.py --epochs 1", r"loss=\S+": r"\g<0>,seed=0"}
+        command = manual.command("numpy", "tools/netem/net", changes)
         self.assertEqual(result(self.output(*command)), alone)
 
     def on_machine(self, node, home, *words):
@@ -64,7 +65,7 @@ class ExampleTest(JoinCase):
 
     def test_a_kill_a_join_a_stop_and_fewer_machines_change_no_bit(self):
         # The rate makes the first command last long enough for all that happens to it.
-        self.output(NET, "up", "lossy", "--nodes", "4", "--link", "loss=5%,rate=50mbit")
+        self.output(NET, "up", "lossy", "--nodes", "4", "--link", "loss=5%,rate=50mbit,seed=0")
         self.addCleanup(self.output, NET, "down", "lossy")
         host = self.host("--use-all-nodes")
         joiners = {node: self.on_machine(node, f"machine{node}", "join", "--yes", host.ticket()) for node in (1, 2, 3)}

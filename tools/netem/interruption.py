@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: MIT
 """Turns the first signal into an exception, and keeps later ones from interrupting the cleanup."""
 
+import contextlib
 import signal
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from links import Failure
 
@@ -26,6 +27,16 @@ def raise_once() -> None:
     for number in _SIGNALS:
         if signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, _on_signal)
+
+
+@contextlib.contextmanager
+def postponed() -> Iterator[None]:
+    """A signal that arrives during the block takes effect after it."""
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
+    try:
+        yield
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
 
 def pass_on(stop: Callable[[], None]) -> list[int]:

@@ -6,6 +6,7 @@ parser to say, which every text passes before anything is built.
 """
 import os
 import pathlib
+import random
 
 TABLE = pathlib.Path(__file__).with_name("profiles")
 MTU_DEFAULT = 1500
@@ -14,6 +15,8 @@ RATES = {"kbit": 1e3, "mbit": 1e6, "gbit": 1e9, "bit": 1.0}
 SIZES = {"k": 1024, "m": 1 << 20, "g": 1 << 30}
 STEADY_KEYS = {"loss", "burst", "reorder", "duplicate", "corrupt", "delay", "jitter", "rate", "queue", "mtu", "seed",
                "ecn", "medium", "outage"}
+# These settings draw no random numbers, in either direction.
+CERTAIN_KEYS = {"delay", "delays", "rate", "queue", "mtu", "ecn", "medium", "outage", "police", "pause", "codel", "offset"}
 FILE_KEYS = ("trace", "delays", "down.trace", "down.delays")
 
 
@@ -43,6 +46,22 @@ def split(text):
 
 def join(keys):
     return ",".join(key if value is None else f"{key}={value}" for key, value in keys.items())
+
+
+def without(text: str, *omitted: str) -> str:
+    return join({key: value for key, value in split(text).items() if key not in omitted})
+
+
+def new_seed() -> int:
+    """Short enough to type, and exact in JSON and in a spreadsheet."""
+    return random.SystemRandom().randrange(10**9)
+
+
+def with_seed(text: str, seed: int) -> str:
+    """Adds the seed to a link that has none, if the link draws random numbers."""
+    keys = split(text)
+    is_random = any(key.removeprefix("down.") not in CERTAIN_KEYS for key in keys)
+    return f"{text},seed={seed}" if is_random and "seed" not in keys else text
 
 
 def with_absolute_paths(text: str) -> str:
@@ -105,6 +124,7 @@ class Link:
         self.has_mtu = "mtu" in keys
         self.queue = number(keys["queue"], SIZES) if "queue" in keys else max(65536, self.rate / 80)
         self.ecn = "ecn" in keys
+        self.has_seed = "seed" in keys
         # Only linkemu knows what these mean, so the numbers here do not describe such a link.
         self.model_settings = [join({key: value}) for key, value in keys.items() if key not in STEADY_KEYS]
         # The settings that the kernel's netem cannot emulate.

@@ -17,7 +17,6 @@ import os
 import pathlib
 import re
 import shutil
-import signal
 import socket
 import struct
 import subprocess
@@ -26,8 +25,9 @@ import uuid
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
+import interruption
 import kernel
-from links import Failure, Link, join, split, with_absolute_paths
+from links import Failure, Link, join, new_seed, split, with_absolute_paths, with_seed
 from processes import PATIENCE, Members, Process, started
 from trace_copies import with_readable_traces
 from zones import Zone, arguments
@@ -107,6 +107,12 @@ def with_outage(text: str, schedule: str) -> str:
     if schedule == "none":
         del settings["outage"]
     return join(settings)
+
+
+def seed_of(text: str) -> dict[str, int]:
+    """The entry that a link's counters have for its seed, if it has one."""
+    settings = split(text)
+    return {"seed": int(settings["seed"])} if "seed" in settings else {}
 
 
 class Network:
@@ -209,7 +215,12 @@ class Network:
     def counters(self):
         if self.state["engine"] == "kernel":
             return kernel.counters(self.enter, self.state["hub"], len(self.state["nodes"]))
-        return kernel.parse_counters(self.ask("counters"))
+        rows = kernel.parse_counters(self.ask("counters"))
+        return [{**row, **seed_of(link)} for row, link in zip(rows, self.state["links"])]
+
+    def seeded(self, text: str) -> str:
+        """Gives the network's seed to a link without one.  The kernel engine has none."""
+        return with_seed(text, self.state["seed"]) if "seed" in self.state else text
 
     def zones(self) -> list[dict[str, Any]]:
         """The "nodes" and the "link" of each zone."""
@@ -224,7 +235,7 @@ class Network:
     def zone_counters(self) -> list[dict[str, Any]]:
         """The zones, each with its counters."""
         rows = kernel.parse_counters(self.ask("counters"), "zone") if self.zones() else []
-        return [{**zone, **row} for zone, row in zip(self.zones(), rows, strict=True)]
+        return [{**zone, **row, **seed_of(zone["link"])} for zone, row in zip(self.zones(), rows, strict=True)]
 
     def command(self, text: str) -> None:
         """Has the holder change a setting."""
@@ -242,12 +253,11 @@ class Network:
         """Loads the state and saves it afterwards.  Signals wait, so that it always describes the links."""
         with locked():
             self.need()
-            mask = signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGINT, signal.SIGTERM, signal.SIGHUP))
-            try:
-                yield
-            finally:
-                self.save()
-                signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+            with interruption.postponed():
+                try:
+                    yield
+                finally:
+                    self.save()
 
     def outage(self, i: int, schedule: str) -> None:
         """Replaces a node's outages, counted from now."""
@@ -270,7 +280,7 @@ class Network:
         check_texts([], [Zone([0], text)])
         text = with_absolute_paths(text)
         with self.changing():
-            zone = self.zone(i)
+            zone, text = self.zone(i), self.seeded(text)
             self.command(f"set zone{i} {for_emulator(text)}")
             zone["link"] = text
 
@@ -299,6 +309,7 @@ class Network:
         check_texts([text])
         text = with_absolute_paths(text)
         with self.changing():
+            text = self.seeded(text)
             new_texts = {i: self.with_mtu(i, text) for i in nodes}
             engine = choose(self.state["engine"], [Link(text)])
             if engine == "kernel" and not self.state.get("all_stages"):
@@ -411,7 +422,7 @@ def choose(engine, links, zones=()):
     netem = kernel.has_netem()
     if engine == "auto":
         usable = netem and all(map(kernel.has_tool, kernel.TOOLS))
-        return "kernel" if usable and not any(link.needs_linkemu for link in links) else "ours"
+        return "kernel" if usable and not any(link.needs_linkemu or link.has_seed for link in links) else "ours"
     for link in links:
         if link.needs_linkemu and not link.ecn:  # qdiscs.py explains that one
             raise Failure(f"{link.needs_linkemu[0]}: the kernel engine does not support it; use --engine ours", 3)
@@ -456,7 +467,7 @@ def check_count(count):
 
 
 def up(name, count, texts, engine="auto", stay=True, batching=True, history=False, zones=(), pcap_fd=None):
-    """Makes a network.  Without `stay` it ends with this process."""
+    """Makes a network.  Without `stay` it ends with this process.  Links without seed= share a new seed."""
     check_count(count)
     if len(texts) > count:
         raise Failure(f"{len(texts)} links for {count} nodes", 2)
@@ -472,6 +483,10 @@ def up(name, count, texts, engine="auto", stay=True, batching=True, history=Fals
             links = [Link(texts[min(i, len(texts) - 1)]) for i in range(count)]
             engine = choose(engine, links, zones)
             texts = [with_absolute_paths(text) for text in texts]
+            seed = new_seed()
+            if engine == "ours":
+                texts = [with_seed(text, seed) for text in texts]
+                zones = [Zone(zone.nodes, with_seed(zone.link, seed)) for zone in zones]
             holder, places = start_holder(network, count, holder_options(texts, zones, engine, batching, history),
                                           pcap_fd)
             network.state = {
@@ -485,6 +500,8 @@ def up(name, count, texts, engine="auto", stay=True, batching=True, history=Fals
             if engine == "kernel":
                 all_stages = network.state["all_stages"] = stay and kernel.has_netem()
                 kernel.Builder(network.enter, network.state["nodes"], places["hub"], links, all_stages).build()
+            else:
+                network.state["seed"] = seed
             network.start_watcher(is_temporary=not stay)
             network.save()
             if stay and network.ask("stay") != "ok\n":

@@ -10,6 +10,7 @@
 static const char medium_key[] = "medium=";
 static const char outage_key[] = "outage=";
 static const char down_prefix[] = "down.";
+static const char down_seed_key[] = "down.seed=";
 static const double time_max_ns = 1e17;
 
 /* Reads a time such as "4s" or "250ms", and moves past it. */
@@ -139,6 +140,7 @@ bool settings_parse(struct settings *out, const char *text, settings_load_fn *lo
     char copy[SETTINGS_TEXT_MAX], up[SETTINGS_TEXT_MAX] = "", down[SETTINGS_TEXT_MAX] = "";
     char *rest = copy;
     bool is_valid = true;
+    bool has_down_seed = false;
 
     if (snprintf(copy, sizeof copy, "%s", text) >= (int)sizeof copy) {
         snprintf(why, cap, "the settings have %zu bytes; the maximum is %zu", strlen(text),
@@ -146,6 +148,8 @@ bool settings_parse(struct settings *out, const char *text, settings_load_fn *lo
         return false;
     }
     for (const char *pair; is_valid && (pair = strsep(&rest, ","));) {
+        if (strncmp(pair, down_seed_key, strlen(down_seed_key)) == 0)
+            has_down_seed = true;
         if (strncmp(pair, medium_key, strlen(medium_key)) == 0)
             is_valid = read_medium(&settings.is_shared, pair + strlen(medium_key), why, cap);
         else if (strncmp(pair, outage_key, strlen(outage_key)) == 0)
@@ -162,6 +166,8 @@ bool settings_parse(struct settings *out, const char *text, settings_load_fn *lo
         settings_close(&settings);
         return false;
     }
+    if (!has_down_seed)
+        settings.down.config.seed = settings.up.config.seed;
     *out = settings;
     return true;
 }

@@ -9,7 +9,7 @@
  *     outage=START:LENGTH[:PERIOD]   it neither sends nor receives; join several with "+"
  *     down.KEY=VALUE                 a key of rdt/link.h, for what the node receives
  *
- * On failure the parsers write one line to `why`.
+ * The downlink inherits only the seed.  On failure the parsers write one line to `why`.
  */
 
 #include <rdt/link.h>

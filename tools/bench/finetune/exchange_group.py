@@ -76,7 +76,7 @@ def _wait(machines: Sequence[BaseProcess], directory: Path, timeout_s: float) ->
 def run(group: Group, member: Member, keeps_logs: bool) -> Result:
     """Returns the first result that a member reports, and ends all members. A run that fails keeps its logs."""
     directory = Path(tempfile.mkdtemp(prefix="exchange-"))
-    link = group.link if "=" in group.link else links.profiles()[group.link][0]
+    link = links.with_seed(group.link if "=" in group.link else links.profiles()[group.link][0], 0)
     with contextlib.ExitStack() as cleanup:
         net = network.up(f"exchange-{os.getpid()}", max(2, group.members), [link], "ours", stay=False,
                          batching=group.batches_packets)

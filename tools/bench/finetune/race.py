@@ -88,12 +88,19 @@ def job_directory(records: list[chats.Chat]) -> Path:
     return directory
 
 
+def _link_options(link: str) -> list[str]:
+    """Every side gets the same seed."""
+    if "=" not in link:
+        return ["--profile", link, "--link", "seed=0"]
+    return ["--link", link if ",seed=" in f",{link}" else f"{link},seed=0"]
+
+
 def run(args: argparse.Namespace, side: str, directory: Path) -> tables.Row:
     lines, cores = _shell_lines(side, args), sorted(os.sched_getaffinity(0))
     if len(lines) == 1:
         lines.append("true")  # the emulator needs two nodes
     command = ["timeout", str(_TIMEOUT_S), str(_HERE.parents[1] / "netem/net"), "run", "--nodes", str(len(lines)),
-               "--link" if "=" in args.link else "--profile", args.link]
+               *_link_options(args.link)]
     for number, line in enumerate(lines):
         command += ["--", "taskset", "-c", str(cores[number % len(cores)]), "env", f"RACE_MACHINE={number}",
                     f"GRADWIRE_CACHE={directory}/cache{number}",

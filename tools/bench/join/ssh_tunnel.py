@@ -65,7 +65,8 @@ class Lab:
 
     @contextlib.contextmanager
     def running(self, profile: str) -> Iterator[None]:
-        subprocess.run([NET, "up", self.name, "--nodes", "3", "--profile", profile], check=True, capture_output=True)
+        options = ["--nodes", "3", "--profile", profile, "--link", "seed=0"]
+        subprocess.run([NET, "up", self.name, *options], check=True, capture_output=True)
         try:
             server = 'mount -t tmpfs -o mode=755 none /run && mkdir /run/sshd && exec /usr/sbin/sshd -f "$0"'
             for node in (1, 2):

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+import links
 import network
 
 _POLL_S = 0.05
@@ -106,6 +107,7 @@ def cpu_limit(share: int) -> Iterator[None]:
 
 @contextlib.contextmanager
 def emulate(nodes: int, link: str, directory: Path) -> Iterator[Machines]:
+    link = links.with_seed(link, 0)
     net = network.up(f"matmul-{os.getpid()}", nodes + 1, [link], "ours", stay=False, batching=False)
     try:
         with contextlib.ExitStack() as cleanup:

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 import launch
+import links
 import network
 import programs
 from all_reduce_sides import Side
@@ -136,7 +137,7 @@ class Run:
 
 @contextlib.contextmanager
 def prepared(side: Side, ranks: int, link: str, engine: str) -> Iterator[Run]:
-    net = network.up(f"reduce-{os.getpid()}", ranks, [link], engine, stay=False, batching=False)
+    net = network.up(f"reduce-{os.getpid()}", ranks, [links.with_seed(link, 0)], engine, stay=False, batching=False)
     try:
         with tempfile.TemporaryDirectory() as directory:
             yield Run(side, net, Path(directory))

@@ -115,7 +115,7 @@ class Run:
 def measure(cluster: Cluster, build: Path, directory: Path, scale: float) -> dict[str, Record]:
     """The figures of each case."""
     lan = links.profiles()["lan"][0]
-    texts = [lan] * (cluster.nodes + 1) + [cluster.spare_link or lan]
+    texts = [links.with_seed(text, 0) for text in [lan] * (cluster.nodes + 1) + [cluster.spare_link or lan]]
     net = network.up(f"churn-{os.getpid()}", len(texts), texts, "ours", stay=False)
     try:
         with contextlib.ExitStack() as cleanup:
