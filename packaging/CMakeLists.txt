@@ -31,7 +31,7 @@ document_program(gradwire-net "run programs on an emulated network"
   ${GRADWIRE_PYTHON3} ${source}/tools/netem/net)
 document_program(gradwire-net-compare "check emulated links against their settings"
   ${GRADWIRE_PYTHON3} ${source}/tools/netem/compare)
-document_program(gradwire-net-study "measure the effect of packet loss on a training or a command"
+document_program(gradwire-net-study "measure the effect of a link setting on a training or a command"
   ${GRADWIRE_PYTHON3} ${source}/tools/netem/study)
 install(FILES completion.bash RENAME rdt-cat
   DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions)

@@ -63,6 +63,13 @@ foreach(case study_of_commands study_of_commands_continues)
   gradwire_script_test(NAME netem_${case} LABELS netns slow TIMEOUT 120
     COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/command_study.py ${PROJECT_BINARY_DIR} ${case})
 endforeach()
+foreach(case study_refusals study_compares study_keeps_finished_runs
+             study_of_an_earlier_release_continues)
+  gradwire_script_test(NAME netem_${case} LABELS netns slow long TIMEOUT 120
+    COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/command_study.py ${PROJECT_BINARY_DIR} ${case})
+endforeach()
+gradwire_script_test(NAME netem_study_output LABELS netem slow
+  COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/study_output.py)
 foreach(link pause lte starlink wifi-busy)
   gradwire_script_test(NAME netem_jobs_on_${link} LABELS netns slow long TIMEOUT 300
     COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/real_links.py ${PROJECT_BINARY_DIR} ${link})

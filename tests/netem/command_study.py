@@ -7,6 +7,7 @@ Needs root and TUN; exits with 77 without.
 """
 
 import csv
+import json
 import os
 import signal
 import subprocess
@@ -29,6 +30,7 @@ print("first line")
 print(f'{row}, "a|b"')
 sys.exit(7 if row == "loss-20" else 0)
 """
+SEEDED = ("--link", "rate=1gbit,delay=500us,seed=0")
 LISTENER = "import os; print(os.environ['NET_NODE'])"
 
 
@@ -55,9 +57,9 @@ def study_of_commands():
         ):
             check(says in finish(start(yard, *words), 2), says)
         commands = ("--", sys.executable, "-c", SENDER, "--", sys.executable, "-c", LISTENER)
-        said, out = finish(start(yard, "--nodes", "3", "--loss", "20,0", *commands), 1), yard.path / "study"
+        said, out = finish(start(yard, "--nodes", "3", "--loss", "20,0", *SEEDED, *commands), 1), yard.path / "study"
         lossy, clean = csv.DictReader((out / "study.csv").read_text().splitlines())
-        check((lossy["status"], clean["status"]) == ("7", "0") and "FAILED: status 7 at 20 %\n" in said, said)
+        check((lossy["status"], clean["status"]) == ("7", "0") and "FAILED: status 7 at 20 % loss\n" in said, said)
         check(10 < float(lossy["lost_percent"]) < 30 and float(clean["lost_percent"]) == 0, said)
         check(float(clean["sent_mb"]) >= 0.5 and float(clean["seconds"]) >= 0.2, said)
         check(clean["output"] == 'loss-0, "a|b"' and '"a\\|b"' in said and (out / "study.md").read_text() in said, said)
@@ -69,7 +71,7 @@ def study_of_commands():
 def study_of_commands_continues():
     """The first attempt at the second row hangs until Ctrl-C."""
     script = 'echo "${STUDY_DIR##*/}" >>calls; if [ "${STUDY_DIR##*/}" = loss-5 ] && mkdir hung; then sleep 600; fi'
-    words = ("--no-plot", "--loss", "0,5", "--", "sh", "-c", script, "--", "true")
+    words = ("--no-plot", "--loss", "0,5", *SEEDED, "--", "sh", "-c", script, "--", "true")
     with Yard() as yard:
         first = start(yard, *words)
         wait_until((yard.path / "hung").exists, "the second row has begun")
@@ -80,6 +82,102 @@ def study_of_commands_continues():
         check((yard.path / "calls").read_text().split() == ["loss-0", "loss-5", "loss-5"], "what ran")
 
 
+def rows_of(yard):
+    with (yard.path / "study/study.csv").open(newline="", encoding="utf-8") as file:
+        return list(csv.DictReader(file))
+
+
+def study_refusals():
+    with Yard() as yard:
+        for words, says in (
+            (("--loss", "5,5.0%"), "--loss: 5 is given twice; for several runs, use --repeat"),
+            (("--sweep", "loss=5%,0.05"), "--sweep: 5 is given twice"),
+            (("--loss", "nan"), "expected 0% to 90%"),
+            (("--sweep", "delay"), "expected KEY=VALUE"),
+            (("--sweep", "delay=1ms,soon"), "delay=soon"),
+            (("--sweep", "delay=1ms", "--loss", "5"), "sweeps one setting"),
+            (("--sweep", "profile=wan", "--profile", "lan"), "cannot be combined"),
+            (("--sweep", "profile=lossy5,lossy20", "--link", "loss=1%"), "--link overrides all that differs"),
+            (("--repeat", "0"), "expected at least 1"),
+            (("--command", "true"), "expected NAME=LINE"),
+            (("--metric", "("), "--metric (: missing )"),
+            (("--metric", "(a)(b)"), "2 groups"),
+            (("--metric-name", "a"), "requires --metric"),
+        ):
+            said = finish(start(yard, *words, "--", "true"), 2)
+            check(says in said and said.count("\n") == 1, f"not: {says}\n{said}")
+        check(yard.left() == [], str(yard.left()))
+
+
+def study_compares():
+    """Each run prints its own number. The fourth fails, and the sixth prints none."""
+    counted = 'echo "$STUDY_DIR" >>calls; n=$(wc -l <calls); echo n=99'
+    first, second = f"a={counted}; echo n=$n", f'b={counted}; [ $n = 6 ] && n=inf; echo n=$n; [ "$n" != 4 ]'
+    words = ("--sweep", "delay=1ms,none", "--link", "loss=1%,seed=7", "--repeat", "2", "--metric", "n=(.*)")
+    with Yard() as yard:
+        named = ("--command", first, "--command", second, "--command", "b=echo own")
+        said = finish(start(yard, *words, *named, "--", "echo", "shared"), 1)
+        rows, out = rows_of(yard), yard.path / "study"
+        found = [" ".join(row[key] for key in ("delay", "command", "seed", "metric")) for row in rows]
+        expected = ["1ms a 7 1", "1ms a 8 5", "1ms b 7 2", "1ms b 8 ", "none a 7 3", "none a 8 7", "none b 7 4"]
+        check(found == [*expected, "none b 8 8"], str(found))
+        calls = sorted((yard.path / "calls").read_text().split())
+        check(calls == sorted(str(out / row["directory"]) for row in rows), "each row has its own run")
+        check((rows[0]["link"], rows[-1]["link"]) == ("loss=1%,seed=7,delay=1ms", "loss=1%,seed=8"), str(rows))
+        for row in rows:
+            counters = json.loads((out / f"{row['directory']}.counters").read_text())
+            logs = [(out / row["directory"] / f"node-{i}.log").read_text() for i in (1, 2)]
+            check(counters[0]["seed"] == int(row["seed"]), f"{row}: {counters}")
+            check(logs == ["own\n" if row["command"] == "b" else "shared\n", "shared\n"], f"{row}: {logs}")
+        for part in (
+            "| 1ms | a | 2 | 0 | 3 (1 to 5) |",
+            "| 1ms | b | 2 | 0 | 2 from 1 of the runs |",
+            "| none | b | 2 | 1 | 8 |",
+            "- On nodes 1 to 2, for a: echo shared\n",
+            "- Other settings of that link: `loss=1%`\n",
+            "FAILED: no number for --metric at delay=1ms, b, run 2; status 1 at delay=none, b, run 1\n",
+        ):
+            check(part in said, f"not: {part}\n{said}")
+        check((out / "study.png").read_bytes().startswith(b"\x89PNG"), "the picture")
+
+
+def study_keeps_finished_runs():
+    """Ctrl-C ends the second repetition. The study then continues with a different value, and without a seed."""
+    script = 'echo "${STUDY_DIR##*/}" >>calls; case $STUDY_DIR in *_2) mkdir hung && sleep 600;; esac; true'
+    words = ("--no-plot", "--repeat", "2", "--", "sh", "-c", script, "--", "true")
+    with Yard() as yard:
+        first = start(yard, "--loss", "1", *words)
+        wait_until((yard.path / "hung").exists, "the second run has begun")
+        os.killpg(first.pid, signal.SIGINT)
+        check("The study is incomplete: 1 of 2 rows" in finish(first, 130), "the report")
+        (finished,) = rows_of(yard)
+        check("with --sweep unset, not delay" in finish(start(yard, "--sweep", "delay=1ms", *words), 2), "the key")
+        check("Runs: 1 to 2 for each value, 3 in all" in finish(start(yard, "--loss", "2", *words), 0), "the report")
+        rows = rows_of(yard)
+        check(rows[2] == finished and len({int(row["seed"]) for row in rows}) == 3, str(rows))
+        check((yard.path / "calls").read_text().split() == ["loss-1", "loss-1_2", "loss-2", "loss-2_2"], "what ran")
+
+
+def study_of_an_earlier_release_continues():
+    row = {"loss_percent": "0", "lost_percent": "0.00", "seconds": "9.000", "sent_mb": "1.000", "status": "0"}
+    settings = {"--nodes": 2, "--link": "seed=0", "--engine": "ours", "the commands": "true"}
+    with Yard() as yard:
+        (yard.path / "study").mkdir()
+        runs = {"loss-0": {**row, "output": "old"}, "loss-5": None}
+        (yard.path / "study/unfinished.json").write_text(json.dumps({"settings": settings, "runs": runs}))
+        finish(start(yard, "--loss", "0,5", "--link", "seed=0", "--", "true"), 0)
+        old, new = rows_of(yard)
+        check(row.items() <= old.items() and (old["seed"], new["seed"]) == ("", "0"), f"{old} {new}")
+
+
 if __name__ == "__main__":
     skip_without_tun()
-    main({case.__name__: case for case in (study_of_commands, study_of_commands_continues)})
+    cases = (
+        study_of_commands,
+        study_of_commands_continues,
+        study_refusals,
+        study_compares,
+        study_keeps_finished_runs,
+        study_of_an_earlier_release_continues,
+    )
+    main({case.__name__: case for case in cases})

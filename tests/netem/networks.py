@@ -695,7 +695,9 @@ def study_continues():
             done = subprocess.run([*words, "--nodes", "2"], timeout=LIMIT_S, check=False, **keys)
             check(done.returncode == 2 and "with --nodes 3, not 2" in done.stdout, done.stdout)
             done = subprocess.run(words, timeout=LIMIT_S, check=False, **keys)
-            check(done.returncode == 0 and table + "| 20 % |" in done.stdout, done.stdout)
+            first_row = re.search(r"(?m)^\| 0 % .*\n", table)[0]
+            check(done.returncode == 0 and first_row + "| 20 % |" in done.stdout, done.stdout)
+            check("incomplete: 1 of 2 rows" in table and "incomplete" not in done.stdout, table + done.stdout)
             calls = (place.path / "calls").read_text().split()
             check(calls == ["study/alone", "study/loss-0", "study/loss-20", "study/loss-20"], str(calls))
 

@@ -31,9 +31,9 @@ install(TARGETS linkemu linkrec RUNTIME DESTINATION ${private})
 install(PROGRAMS net compare study DESTINATION ${private})
 file(WRITE ${CMAKE_CURRENT_BINARY_DIR}/version "gradwire VERSION ${PROJECT_VERSION}\n")
 install(FILES interruption.py kernel.py lateness.py links.py measured.py network.py output.py
-  plot.py probe.py processes.py qdiscs.py recording.py study_record.py trace_columns.py
-  trace_copies.py trace_table.py watcher.py zones.py profiles
-  ${CMAKE_CURRENT_BINARY_DIR}/version DESTINATION ${private})
+  plot.py probe.py processes.py qdiscs.py recording.py study_figure.py study_plan.py study_record.py
+  study_report.py study_results.py trace_columns.py trace_copies.py trace_table.py watcher.py
+  zones.py profiles ${CMAKE_CURRENT_BINARY_DIR}/version DESTINATION ${private})
 install_link(gradwire-net ${CMAKE_INSTALL_BINDIR} ${full}/net)
 install_link(gradwire-net-compare ${CMAKE_INSTALL_BINDIR} ${full}/compare)
 install_link(gradwire-net-study ${CMAKE_INSTALL_BINDIR} ${full}/study)

@@ -11,6 +11,13 @@ from links import Failure
 Row = dict[str, str]
 
 
+def write_whole(path: Path, text: str) -> None:
+    """An interruption leaves either the old file or the new one."""
+    draft = path.with_name(f"{path.name}.new")
+    draft.write_text(text, encoding="utf-8")
+    draft.replace(path)
+
+
 class Record:
     def __init__(self, out: Path, settings: dict[str, Any]) -> None:
         """Rows are only comparable under the same `settings`, whose keys are the names that the user knows."""
@@ -30,16 +37,17 @@ class Record:
             raise Failure(f"{self._path} is damaged; remove {self._out} or change --out", 2) from None
         if changed and any(self.runs.values()):
             key = changed[0]
+            before, now = (
+                "unset" if value is None else value for value in (stored["settings"].get(key), self._settings[key])
+            )
             raise Failure(
-                f"{self._out} contains an unfinished study with {key} {stored['settings'].get(key, 'unset')}, "
-                f"not {self._settings[key]}; restore that to continue it, or change --out",
+                f"{self._out} contains an unfinished study with {key} {before}, "
+                f"not {now}; restore that to continue it, or change --out",
                 2,
             )
 
     def _save(self) -> None:
-        draft = self._path.with_suffix(".new")
-        draft.write_text(json.dumps({"settings": self._settings, "runs": self.runs}, indent=1))
-        draft.replace(self._path)
+        write_whole(self._path, json.dumps({"settings": self._settings, "runs": self.runs}, indent=1))
 
     def begin(self, name: str) -> None:
         """An interrupted run starts over, since a resumed one would not measure the whole training."""
