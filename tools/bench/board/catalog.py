@@ -62,7 +62,7 @@ TABLE = {
     "transfer-loss-0": Case(_TRANSPORT, "A transfer over clean gigabit", 30),
     "loopback-key": Case(_TRANSPORT, "A transfer over loopback", 10),
     "encrypted-link": Case(_WITH_QUIC, "An encrypted transfer over gigabit with 1 % loss", 20),
-    "varying-link": Case(_WITH_QUIC, "A transfer over a varying cellular link", 100),
+    "varying-link-minute": Case(_WITH_QUIC, "A minute's transfer over a varying cellular link", 910),
     "request": Case(_WITH_QUIC, "A 70 kB request and reply at 80 ms, median", 55),
     "request-tail": Case(_WITH_QUIC, "A 70 kB request and reply with 1 % loss, 95th percentile", 95),
     "all-reduce": Case(_ALL_REDUCE, "An all-reduce over gigabit, with lossless packing", 65),

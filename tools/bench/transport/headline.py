@@ -15,7 +15,8 @@ import programs  # noqa: E402
 from records import Record  # noqa: E402
 from suites import CLEAN_REQUEST_PATH, GB, LOSSY_REQUEST_PATH, MB, SMALL_MESSAGE, loss_path  # noqa: E402
 
-_ROUNDS, _LIMIT_S, _VARYING_S, _TRIAL_S = 3, 2, 6, 1
+_ROUNDS, _LIMIT_S, _TRIAL_S = 3, 2, 1
+_VARYING_S = 60  # The link's rate changes over seconds, so a round must span many changes.
 _LOSSY_S = 15  # Under heavy loss, TCP stalls for seconds, so a round must span several stalls.
 _TUNED_ROUTE = "rto_min 1ms quickack 1"
 
@@ -101,7 +102,7 @@ if __name__ == "__main__":
         {
             "loopback-key": on_loopback,
             "encrypted-link": against_quic,
-            "varying-link": on_varying_link,
+            "varying-link-minute": on_varying_link,
             "request": partial(requests, CLEAN_REQUEST_PATH, "p50", 1.5),
             "request-tail": partial(requests, LOSSY_REQUEST_PATH, "p95", 4),
             **{f"transfer-loss-{percent}": partial(on_gigabit, percent) for percent in (0, 1, 5, 10, 20)},
