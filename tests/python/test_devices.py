@@ -8,7 +8,7 @@ import warnings
 
 import gradwire.torch
 import torch
-from gradwire.torch import _staging
+from gradwire.torch import _staging, process_group
 from test_torch import BATCHES, TIMEOUT, network, on_ranks, train
 from torch import distributed as dist
 from torch.distributed.algorithms.ddp_comm_hooks import default_hooks
@@ -139,6 +139,35 @@ class DeviceTest(unittest.TestCase):
         dist.all_reduce(first, group=(group := dist.new_group()))
         dist.barrier(group, device_ids=[0])
         self.assertEqual(first.tolist(), [4] * 3)
+
+    @on_ranks(TWO)
+    def test_a_long_all_reduce_passes_through_a_few_pinned_buffers(self, rank):
+        standin = load_standin()
+        process_group._WHOLE_LEN_MAX, process_group._PIECE_LEN = 4096, 1024
+        terms = torch.rand(2, 50, 61, generator=torch.Generator().manual_seed(1))
+        download, held = _staging.download, []
+        _staging.download = lambda tensor: held.append((standin.pinned_buffers(), tensor.nbytes)) or download(tensor)
+        for device in ("standin", "standin" if rank else "cpu"):
+            own, note = terms[rank].to(device, copy=True), torch.full([2], float(rank), device=device)
+            if rank:  # The send must pass the all-reduce, which cannot end before it.
+                work = dist.all_reduce(own, async_op=True)
+                dist.send(note, 0)
+                work.wait()
+            else:
+                dist.recv(note, 1)
+                dist.all_reduce(own)
+            assert_close([own.cpu(), note.cpu()], [terms.sum(0), torch.ones(2)], rtol=0, atol=0)
+        buffers, lengths = zip(*held, strict=True)
+        self.assertLessEqual(max(buffers), _staging.PIECES_IN_FLIGHT + 2)
+        self.assertEqual(max(lengths), 1024)
+
+        own = terms[rank].to("standin", copy=True)
+        own = own.T.contiguous().T if rank else own
+        dist.all_reduce(own, dist.ReduceOp.MAX)
+        assert_close(own.cpu(), terms.amax(0), rtol=0, atol=0)
+        with self.assertRaises(gradwire.MismatchError) as caught:  # The lengths differ by whole pieces.
+            dist.all_reduce(torch.ones(2048 + 256 * rank, device="standin"))
+        self.assertIn(f"has {2048 + 256 * rank} elements", caught.exception.__notes__[0])
 
     @on_ranks(TWO, GLOO_SOCKET_IFNAME="lo")
     def test_a_group_of_two_backends(self, rank):

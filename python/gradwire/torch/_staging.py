@@ -12,7 +12,7 @@ import functools
 import queue
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 import torch
 from torch import Tensor
@@ -72,6 +72,25 @@ def upload(tensor: Tensor, buffer: Tensor) -> None:
     with _on_side_stream(tensor.device) as stream:
         tensor.copy_(buffer, non_blocking=True)
         stream.record_event().synchronize()
+
+
+def change_in_pieces(pieces: Sequence[Tensor], start: Callable[[Tensor], Request]) -> Request:
+    """Downloads each piece, lets `start` change that buffer, and uploads it, with a few pieces in flight.
+
+    The kernels that use the pieces must be complete. Returns the last request, when all have ended.
+    """
+    in_flight: collections.deque[tuple[Tensor, Tensor, Request]] = collections.deque()
+    with torch.inference_mode(pieces[0].is_inference()), _on_side_stream(pieces[0].device) as stream:
+        for turn in range(len(pieces) + PIECES_IN_FLIGHT):
+            if 0 <= turn - PIECES_IN_FLIGHT < len(pieces):
+                target, result, request = in_flight.popleft()
+                request.wait()
+                target.copy_(result, non_blocking=True)
+            buffer = download(pieces[turn]) if turn < len(pieces) else None
+            stream.record_event().synchronize()
+            if buffer is not None:
+                in_flight.append((pieces[turn], buffer, start(buffer)))
+    return request
 
 
 @functools.cache
@@ -170,7 +189,7 @@ class Deferred:
 
     def _request(self, timeout: float | None) -> Request:
         if not self._started.wait(timeout):
-            raise Timeout(f"the operation is still waiting for its device after a timeout of {timeout} s")
+            raise Timeout(f"the operation is still pending after a timeout of {timeout} s")
         if isinstance(self._outcome, Exception):
             raise self._outcome
         return self._outcome

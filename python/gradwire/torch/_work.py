@@ -18,7 +18,7 @@ from torch import distributed as dist
 
 from .._binding import DTYPES
 from .._communicator import Block, Request
-from ..errors import Error, InputError
+from ..errors import Error, InputError, MismatchError
 from . import _internals, _staging
 from ._future import interruptible
 
@@ -125,7 +125,7 @@ def native_dtype(tensor: Tensor) -> int | None:
     return _native_dtype(tensor.dtype) if not tensor.is_sparse and _is_plain(tensor) else None
 
 
-def _block(tensor: Tensor) -> Block:
+def block_of(tensor: Tensor) -> Block:
     name, itemsize = _element(tensor.dtype)
     return Block(tensor.data_ptr(), tensor.nbytes, name, itemsize, tensor.untyped_storage())
 
@@ -134,6 +134,7 @@ def _block(tensor: Tensor) -> Block:
 @_internals.with_private_work_methods
 class Work(dist.Work):
     is_delivered = False  # all requests have succeeded, and their results are written back
+    mismatch_note = ""  # explains the sizes in that error
 
     def __init__(self, completer: Completer | None, result: list[Tensor]) -> None:
         """Without a completer, the work may finish in any order."""
@@ -152,16 +153,20 @@ class Work(dist.Work):
         self.devices.add(tensor.device)
         return _staging.download(tensor) if with_values else _staging.host_buffer(tensor)
 
+    @property
+    def is_ordered(self) -> bool:
+        return self._completer is not None
+
     def read(self, tensor: Tensor) -> Block:
         """The tensor's memory, or a contiguous copy on the host."""
-        return _block(tensor if _is_plain(tensor) else self._plain_copy(tensor, True))
+        return block_of(tensor if _is_plain(tensor) else self._plain_copy(tensor, True))
 
     def write(self, tensor: Tensor, *, reads: bool = False) -> Block:
         """Likewise, but a copy is written back on completion. It starts with the tensor's values if `reads`."""
         if _is_plain(tensor):
-            return _block(tensor)
+            return block_of(tensor)
         self._copies.append((tensor, self._plain_copy(tensor, reads)))
-        return _block(self._copies[-1][1])
+        return block_of(self._copies[-1][1])
 
     def profile(self, name: str) -> None:
         """Opens an event of PyTorch's profiler, which any thread's `wait` ends."""
@@ -169,8 +174,13 @@ class Work(dist.Work):
         _internals.profile_until(name, self._profiled[-1])
 
     def _finish(self, timeout: float | None) -> None:
-        for request in self.requests:
-            request.wait(timeout)
+        try:
+            for request in self.requests:
+                request.wait(timeout)
+        except MismatchError as error:
+            if self.mismatch_note:
+                error.add_note(self.mismatch_note)
+            raise
         with self._lock:
             while self._copies:
                 tensor, copy = self._copies.pop()

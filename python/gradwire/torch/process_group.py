@@ -3,6 +3,7 @@
 import atexit
 import functools
 import secrets
+from collections.abc import Callable
 from datetime import timedelta
 from typing import Any, NamedTuple, TypeAlias
 
@@ -11,15 +12,18 @@ from torch import Tensor
 from torch import distributed as dist
 
 from .._binding import ANY_SOURCE
-from .._communicator import Block, Side
+from .._communicator import Block, Request, Side
 from ..errors import Error, InputError
 from . import _internals, _rendezvous, _staging
-from ._work import Completer, PlainWork, Work, native_dtype
+from ._work import Completer, PlainWork, Work, block_of, native_dtype
 
 Tensors: TypeAlias = Tensor | list[Tensor]
 # PyTorch's methods take an options object, or in their short forms a ReduceOp, a root rank or a timeout in its place.
 Options = Any
 _SUM = dist.ReduceOp.SUM
+# A longer all-reduce is cut into pieces, so that a device needs only a few pinned buffers, and its copies overlap with
+# the sums. Ranks may have different kinds of device, so those with a tensor in RAM cut it alike.
+_WHOLE_LEN_MAX, _PIECE_LEN = 32 << 20, 8 << 20
 
 
 class _ShortForm(NamedTuple):
@@ -40,6 +44,11 @@ def _options(opts: Options, timeout: timedelta | None, op: Options = None, root:
     elif opts is not None:
         op = opts
     return _ShortForm(timeout, op, root or 0)
+
+
+def _timeout_s(opts: Options) -> float | None:
+    timeout: timedelta | None = getattr(opts, "timeout", None)  # negative if not set
+    return timeout.total_seconds() if timeout and timeout.days >= 0 else None
 
 
 def _listed(tensors: Tensors) -> list[Tensor]:
@@ -84,7 +93,9 @@ class ProcessGroup(dist.ProcessGroup):
         seconds = timeout.total_seconds()
         self._communicator = _rendezvous.connect(store, rank, size, seconds)
         self._rank, self._size, self._equal_shares = rank, size, [1] * size
-        self._starter, self._completer, self._connected = _staging.Starter(), Completer(), True
+        # A send must not wait behind the pieces of an all-reduce, which its receiver may begin only afterwards.
+        self._starter, self._message_starter = _staging.Starter(), _staging.Starter()
+        self._completer, self._connected = Completer(), True
         atexit.register(self._close)  # the completer must not be inside PyTorch when the interpreter ends
 
     def shutdown(self) -> None:
@@ -99,6 +110,7 @@ class ProcessGroup(dist.ProcessGroup):
         if self._connected:
             self._communicator.close()
             self._starter.close()
+            self._message_starter.close()
             self._completer.close()
 
     def abort(self) -> None:
@@ -176,17 +188,18 @@ class ProcessGroup(dist.ProcessGroup):
         return Work(self._completer if ordered else None, _listed(result))
 
     def _add(self, work: Work, operation: str, source: Side, target: Side, opts: Options, **options: Any) -> None:
-        timeout = getattr(opts, "timeout", None)  # negative if not set
-        if timeout and timeout.days >= 0:
-            options["timeout"] = timeout.total_seconds()
         if _internals.is_profiling():
             work.profile(f"gradwire:{operation}")
-        if work.devices or self._starter.busy:
+        start = self._communicator.start
+        self._submit(work, functools.partial(start, operation, source, target, timeout=_timeout_s(opts), **options))
+
+    def _submit(self, work: Work, start: Callable[[], Request]) -> None:
+        starter = self._starter if work.is_ordered else self._message_starter
+        if work.devices or starter.busy:
             self._communicator.check_process()
-            start = functools.partial(self._communicator.start, operation, source, target, **options)
-            work.requests.append(self._starter.submit(_staging.mark(work.devices), start))
+            work.requests.append(starter.submit(_staging.mark(work.devices), start))
         else:
-            work.requests.append(self._communicator.start(operation, source, target, **options))
+            work.requests.append(start())
 
     def _start(self, work: Work, operation: str, source: Side, target: Side, opts: Options, **options: Any) -> Work:
         self._add(work, operation, source, target, opts, **options)
@@ -210,7 +223,7 @@ class ProcessGroup(dist.ProcessGroup):
         if dtype is None or not is_usual or _internals.in_backward() or _internals.is_profiling():
             return None
         self._completer.wait_for_hooks()
-        if self._starter.busy:
+        if self._starter.busy or tensor.nbytes > _WHOLE_LEN_MAX:
             return None
         request = self._communicator.start_sum(tensor.data_ptr(), tensor.numel(), dtype, tensor.untyped_storage(),
                                                will_wait=not getattr(opts, "asyncOp", True))
@@ -221,10 +234,35 @@ class ProcessGroup(dist.ProcessGroup):
         for tensor in tensors:
             if tensor.is_sparse:
                 self._allreduce_sparse(tensor, opts)
+            elif tensor.numel() * tensor.itemsize > _WHOLE_LEN_MAX:
+                self._allreduce_in_pieces(work, tensor, opts)
             else:
                 block = work.write(tensor, reads=True)
                 self._add(work, "all_reduce", block, block, opts, reduction=_reduction(opts))
         return work.started()
+
+    def _allreduce_in_pieces(self, work: Work, tensor: Tensor, opts: Options) -> None:
+        """A first call with a byte for each piece makes the library notice ranks whose tensors differ in length."""
+        piece_count = _PIECE_LEN // tensor.itemsize
+        announcement = block_of(torch.zeros(-(-tensor.numel() // piece_count), dtype=torch.uint8, device="cpu"))
+        work.mismatch_note = (f"This rank's tensor has {tensor.numel()} elements. They are reduced in pieces of "
+                              f"{piece_count}, after a call with one uint8 for each piece")
+
+        def start(piece: Block) -> Request:
+            return self._communicator.start("all_reduce", piece, piece, reduction=_reduction(opts),
+                                            timeout=_timeout_s(opts))
+
+        is_staged = _staging.has_streams(tensor.device) and tensor.is_contiguous()
+        whole = None if is_staged else work.write(tensor, reads=True)
+        self._add(work, "all_reduce", announcement, announcement, opts, reduction="max")
+        if whole is None:
+            work.devices.add(tensor.device)
+            pieces = tensor.data.view(-1).split(piece_count)
+            self._submit(work, lambda: _staging.change_in_pieces(pieces, lambda buffer: start(block_of(buffer))))
+            return
+        for first in range(0, whole.nbytes, _PIECE_LEN):
+            piece = whole._replace(address=whole.address + first, nbytes=min(_PIECE_LEN, whole.nbytes - first))
+            self._submit(work, functools.partial(start, piece))
 
     def allreduce_compressed(self, tensor: Tensor, codec: str | None, residual: Tensor | None = None, *,
                              compress_totals: bool = False) -> Work:
