@@ -11,8 +11,10 @@ from elastic_case import GroupCase
 from gradwire import InputError, NumericError
 from gradwire.torch import Elastic
 from gradwire.torch.elastic._fingerprints import Sampler, are_finite, fingerprints
+from gradwire.torch.elastic._spot_checks import SpotChecks
 from gradwire.torch.elastic._weights import Weights
 from torch import nn
+from torch.multiprocessing.reductions import StorageWeakRef
 from torch.testing import assert_close
 
 torch.set_num_threads(1)
@@ -107,6 +109,48 @@ class Alone(GroupCase):
 
             elastic([(300, 500)], compute, standin.DEVICE, mode=mode)
             self.assertLess(counts[-1] - counts[0], 300 * 500)
+
+    @forked
+    def test_no_sum_keeps_the_memory_of_a_gradient_on_a_device(self):
+        """A CUDA graph overwrites its outputs in its next run, whoever still has them."""
+        shapes, outputs = [(1100, 1000), (7,)], []
+
+        def as_a_graph(model, sample):
+            while outputs:
+                if (storage := torch.UntypedStorage._new_with_weak_ptr(outputs.pop().cdata)) is not None:
+                    torch.empty(0, device=standin.DEVICE).set_(storage).fill_(1e6)
+            backward(model, sample)
+            outputs.extend(StorageWeakRef(each.grad.untyped_storage()) for each in model)
+
+        for mode in ("sync", "auto"):
+            assert_close(elastic(shapes, as_a_graph, standin.DEVICE, mode=mode), plain(shapes))
+
+    @forked
+    def test_reading_the_loss_leaves_the_backward_pass_queued(self):
+        SpotChecks.start_micro_batch = lambda _: None  # The stand-in runs its queue for some of their kernels.
+        for factor in (1, 2):
+            model, drained, losses = parameters([(4,)], standin.DEVICE), [], []
+            with Elastic(model, sgd(model), mode="auto", checkpoint=False) as run:
+                for _ in run.batches(torch.arange(BATCH), batch=BATCH, micro_batch=1, epochs=4):
+                    loss = model[0].square().mean()
+                    losses.append(loss.item())
+                    loss.backward()
+                    flag = torch.zeros(1, pin_memory=True).copy_(torch.ones(1, device=loss.device), non_blocking=True)
+                    run.step(loss.detach() if factor == 1 else loss.detach().mul_(factor), count=1)
+                    drained.append(bool(flag))
+                self.assertAlmostEqual(run.loss, factor * losses[-1], 5)
+            # The first three steps also check the script.
+            self.assertEqual(drained[-BATCH:-1], [factor != 1] * (BATCH - 1))
+
+    @forked
+    def test_a_step_without_a_loss_waits_once(self):
+        model, waits = parameters(SMALL, standin.DEVICE), []
+        with Elastic(model, sgd(model), mode="sync", checkpoint=False) as run:
+            for sample in run.batches(torch.arange(7 * BATCH), batch=BATCH, micro_batch=1):
+                waits.append(standin.blocking_copies())
+                backward(model, int(sample))
+                run.step()
+        self.assertEqual(waits[6 * BATCH] - waits[5 * BATCH], 1)
 
     @forked
     def test_buckets_of_weights_may_cut_tensors_and_span_devices(self):

@@ -159,10 +159,11 @@ def onednn_linear() -> Any:
 def is_unshared(tensor: Tensor) -> bool:
     """Whether no other tensor or array has its memory. False if PyTorch cannot tell.
 
+    It cannot on a device, where the memory may belong to a CUDA graph, whose next run overwrites or frees it.
     To rule out other references to the same tensor too, pass its `detach()`, and drop your own first.
     """
     count_users = _find("torch._C:_storage_Use_Count")
-    if not count_users or type(tensor) is not Tensor or tensor.layout != torch.strided:
+    if not count_users or type(tensor) is not Tensor or tensor.layout != torch.strided or not tensor.is_cpu:
         return False
     storage = tensor.untyped_storage()
     handle = getattr(storage, "_cdata", None)

@@ -3,18 +3,22 @@
 
 A script need not give its loss to `run.step`, and by then autograd has freed what the loss was divided by. PyTorch has
 no hook for the start of a backward pass, so `torch.autograd.backward`, which `Tensor.backward` calls, is wrapped.
+
+A loss on a device also begins its download there. Reading it then waits only for the forward pass, and the device has
+the backward pass to work on while the script queues the next micro-batch.
 """
 
 import contextlib
 import threading
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
 import torch
 from torch import Tensor, nn
 
 from .._divisor import Divisor, Divisors, Weighting
-from .._internals import never_compiled
+from .._internals import never_compiled, version_of
+from .._staging import Download, has_streams
 
 
 def find_weighted_loss(model: nn.Module) -> str | None:
@@ -25,12 +29,29 @@ def find_weighted_loss(model: nn.Module) -> str | None:
     return None
 
 
+class _EarlyLoss(NamedTuple):
+    loss: Tensor
+    version: int
+    download: Download
+
+    def is_value_of(self, other: Tensor) -> bool:
+        has_same_memory = (other.device, other.data_ptr()) == (self.loss.device, self.loss.data_ptr())
+        is_unchanged = version_of(self.loss) == self.version
+        return has_same_memory and is_unchanged and (other.dtype, other.numel()) == (self.loss.dtype, 1)
+
+
+def _is_number_on_device(value: Any) -> bool:
+    return type(value) is Tensor and has_streams(value.device) and value.numel() == 1
+
+
 @never_compiled
 class Passes:
     def __init__(self, *, has_loss_scale: bool) -> None:
         self._has_loss_scale = has_loss_scale
         self._original = torch.autograd.backward
         self._thread: int | None = None  # whose passes are read
+        self.downloads_loss = False  # until `stop`
+        self._early: _EarlyLoss | None = None  # of the latest pass
         self.begin_loop(has_costs=False)
 
     @contextlib.contextmanager
@@ -43,6 +64,9 @@ class Passes:
             torch.autograd.backward = self._original
 
     def _backward(self, tensors: Any, *arguments: Any, **options: Any) -> None:
+        if self.downloads_loss and _is_number_on_device(tensors):
+            loss = tensors.detach()
+            self._early = _EarlyLoss(loss, version_of(loss), Download(loss))
         if self._thread != threading.get_ident():
             self._original(tensors, *arguments, **options)
             return
@@ -66,7 +90,13 @@ class Passes:
         self._thread = threading.get_ident()
 
     def stop(self) -> None:
-        self._thread = None
+        self._thread = self._early = None
+        self.downloads_loss = False
+
+    def early_value(self, loss: Any) -> Any:
+        """Returns a copy in RAM if a backward pass has started from that loss, and otherwise the loss itself."""
+        early = self._early
+        return early.download.result() if early and _is_number_on_device(loss) and early.is_value_of(loss) else loss
 
     @property
     def has_read(self) -> bool:

@@ -13,10 +13,10 @@ from collections.abc import Container, Iterator, Sequence
 import torch
 from torch import Tensor
 
+from .._downloads import Piece
 from .._internals import copy_all, is_unshared
 from ._layout import Block, Layout, piece_floats
 
-Piece = tuple[int, Tensor]  # its first float in the vector, and its values
 _NO_SUM = torch.empty(0, device="cpu")
 
 

@@ -16,6 +16,8 @@ from torch import Tensor
 from ..._binding import api, check
 from ...errors import InputError, MismatchError
 from .._common._safetensors import COMMON_DTYPES
+from .._downloads import in_ram
+from .._staging import Uploads, has_streams
 
 DIMENSIONS_MAX = 8
 _TYPES = [None, *COMMON_DTYPES.values()]  # a message of zeros stands for a missing gradient, or follows a failure
@@ -52,7 +54,7 @@ class Wire(NamedTuple):
         return torch.empty(self.nbytes // 4, dtype=torch.float32)
 
     def pack(self, tensor: Tensor) -> Tensor:
-        values = tensor.detach().cpu().contiguous()
+        values = in_ram(tensor)
         length = encoded_len(self.codec, values.numel(), values.dtype)
         if not can_send(values) or _VALUES_START + length > self.nbytes:
             raise InputError(f"a micro-batch has activations of the shape {list(values.shape)}; none may be larger "
@@ -85,7 +87,7 @@ class Wire(NamedTuple):
                                         values.numel()))
         else:
             values.view(-1).view(torch.uint8).copy_(raw[_VALUES_START:_VALUES_START + length])
-        return values.to(device)
+        return Uploads().copy(values.view(-1), device).view(shape) if has_streams(device) else values.to(device)
 
 
 class Send(torch.autograd.Function):
