@@ -11,7 +11,7 @@ from elastic_case import GroupCase
 from gradwire import InputError, NumericError
 from gradwire.torch import Elastic
 from gradwire.torch.elastic._fingerprints import Sampler, are_finite, fingerprints
-from gradwire.torch.elastic._spot_checks import SpotChecks
+from gradwire.torch.elastic._replica import Replica
 from gradwire.torch.elastic._weights import Weights
 from torch import nn
 from torch.multiprocessing.reductions import StorageWeakRef
@@ -127,20 +127,21 @@ class Alone(GroupCase):
 
     @forked
     def test_reading_the_loss_leaves_the_backward_pass_queued(self):
-        SpotChecks.start_micro_batch = lambda _: None  # The stand-in runs its queue for some of their kernels.
-        for factor in (1, 2):
-            model, drained, losses = parameters([(4,)], standin.DEVICE), [], []
-            with Elastic(model, sgd(model), mode="auto", checkpoint=False) as run:
-                for _ in run.batches(torch.arange(BATCH), batch=BATCH, micro_batch=1, epochs=4):
+        """The stand-in runs its queue for some kernels of `hand_in`, so this looks at the queue just before."""
+        flag, drained, hand_in = torch.zeros(1, pin_memory=True), [], Replica.hand_in
+        Replica.hand_in = lambda *arguments: drained.append(bool(flag)) or hand_in(*arguments)
+        for mode, factor in (("sync", 1), ("auto", 1), ("auto", 2)):
+            model = parameters([(4,)], standin.DEVICE)
+            with Elastic(model, sgd(model), mode=mode, checkpoint=False) as run:
+                for _ in run.batches(torch.arange(BATCH), batch=BATCH, micro_batch=1):
                     loss = model[0].square().mean()
-                    losses.append(loss.item())
+                    expected = factor * loss.item()
                     loss.backward()
-                    flag = torch.zeros(1, pin_memory=True).copy_(torch.ones(1, device=loss.device), non_blocking=True)
-                    run.step(loss.detach() if factor == 1 else loss.detach().mul_(factor), count=1)
-                    drained.append(bool(flag))
-                self.assertAlmostEqual(run.loss, factor * losses[-1], 5)
-            # The first three steps also check the script.
-            self.assertEqual(drained[-BATCH:-1], [factor != 1] * (BATCH - 1))
+                    given = loss.detach() if factor == 1 else loss.detach().mul_(factor)
+                    flag.zero_().copy_(torch.ones(1, device=loss.device), non_blocking=True)
+                    run.step(given, count=1)
+                self.assertAlmostEqual(run.loss, expected, 5)
+            self.assertEqual(drained[-BATCH:], [factor != 1] * BATCH, mode)
 
     @forked
     def test_a_step_without_a_loss_waits_once(self):
