@@ -204,7 +204,7 @@ DOORS = {
     "emmintrin.h": ("nn/src/cpu/kernels/lanes.h", "rdt/core/util/copy.c"),
     "immintrin.h": ("nn/src/blas/thin_lanes.h", "nn/src/cpu/kernels/lanes.h", "blocks/elements.c", "cluster/collective/equalize.c",
                     "blocks/search/exact_score.c", "blocks/screen_lanes.h", "tests/matmul/emulated_vnni.h",
-                    "rdt/core/repair/gf256.c"),
+                    "rdt/core/crypto/vaes.c", "rdt/core/repair/gf256.c"),
     "zlib.h":      ("nn/src/readers/io/file.c", "tests/"),
     "zip.h":       ("nn/src/readers/io/npz.c", "coordinator/store/npz_writer.c"),
     "iconv.h":     ("nn/src/readers/io/encoding.c",),

@@ -19,14 +19,18 @@ WIDELY_VECTORISED static void cloned_function(const char *isa)
     printf("nn=%s\n", isa);
 }
 
-/* The library for AES chooses its own code, and runs some of it at once. */
+/* The library for AES chooses its own code, and so does a key.  Both run some of it at once. */
 static void open_key(void)
 {
     static _Alignas(64) uint8_t memory[GCM_BYTES];
     const struct keyed secret = {.key = {1}};
+    const uint8_t key[AEAD_KEY] = {1};
+    struct aead aead;
     struct psk psk;
 
     psk_open(&psk, secret.key, &secret, false, memory);
+    if (psk.gcm)
+        aead_init(&aead, RDT_CIPHER_AES128_GCM, psk.gcm, key);
     psk_close(&psk);
 }
 

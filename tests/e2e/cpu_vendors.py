@@ -47,6 +47,7 @@ def hidden_features() -> None:
     expect("Dhyana,-xsave", NO_AVX)
     expect("Haswell,-xsave", NO_AVX)
     expect("Haswell,-avx", NO_AVX)
+    expect("Haswell,+vaes", AVX2)  # without VPCLMULQDQ
     expect("Dhyana,-f16c", AVX2 | {"f16c": "0"})
     expect("Haswell,-fma", AVX2 | {"nn": "sse2", "screen": "0", "blas": "Sandybridge"})
 
