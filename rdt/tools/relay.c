@@ -9,6 +9,10 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <termios.h>
 #include <unistd.h>
 
 struct relay {
@@ -16,6 +20,8 @@ struct relay {
     struct relay_config config;
     struct progress progress;
     uint64_t read_bytes; /* the input thread's until it is joined */
+    bool reads_master;   /* standard input is the master of a pseudo-terminal */
+    bool has_open_line;  /* the output so far does not end with a newline */
     atomic_int input_errno;
     atomic_int finished_directions;
 };
@@ -65,6 +71,8 @@ static void *send_input(void *arg)
 
     do {
         len = r->config.no_input ? 0 : read(STDIN_FILENO, buf, sizeof buf);
+        if (len < 0 && errno == EIO && r->reads_master)
+            len = 0; /* the other side has closed the terminal */
         if (len >= 0) {
             if (!send_message(r, buf, (size_t)len))
                 return NULL;
@@ -125,9 +133,58 @@ static void write_output(struct relay *r, const uint8_t *bytes, size_t len)
         else if (!may_retry(STDOUT_FILENO, POLLOUT))
             fail(r, "cannot write standard output", strerror(errno));
     }
-    r->progress.received_bytes += len;
+    r->has_open_line = bytes[len - 1] != '\n';
     if (r->config.shows_progress && isatty(STDOUT_FILENO))
         r->config.shows_progress = false; /* it would overwrite the data */
+}
+
+static bool is_output_also_input(void)
+{
+    struct stat input, output;
+
+    return fstat(STDIN_FILENO, &input) == 0 && fstat(STDOUT_FILENO, &output) == 0 &&
+           input.st_dev == output.st_dev && input.st_ino == output.st_ino;
+}
+
+/* Only the master of a pseudo-terminal can end what the other side reads, by typing Ctrl-D.  In
+ * the middle of a line, the first one merely passes that line on. */
+static void end_terminal(struct relay *r)
+{
+    struct termios modes;
+
+    if (tcgetattr(STDOUT_FILENO, &modes) < 0 || !(modes.c_lflag & ICANON))
+        return;
+    const uint8_t keys[] = {modes.c_cc[VEOF], modes.c_cc[VEOF]};
+
+    write_output(r, keys, r->has_open_line ? 2 : 1);
+}
+
+/* An empty datagram reads as the end of a file, whereas a shutdown would not reach its reader. */
+static void end_socket(struct relay *r, int type)
+{
+    while (type == SOCK_DGRAM ? send(STDOUT_FILENO, "", 0, 0) < 0
+                              : shutdown(STDOUT_FILENO, SHUT_WR) < 0) {
+        if (!may_retry(STDOUT_FILENO, POLLOUT))
+            fail(r, "cannot write standard output", strerror(errno));
+    }
+}
+
+/* The next program may be waiting for the end.  Closing does not show it while the same socket or
+ * terminal is being read as standard input.  Any other is only closed, because later commands or
+ * standard error may still write to it. */
+static void end_output(struct relay *r)
+{
+    int type;
+    socklen_t len = sizeof type;
+
+    if (!r->config.no_input && is_output_also_input()) {
+        if (getsockopt(STDOUT_FILENO, SOL_SOCKET, SO_TYPE, &type, &len) == 0)
+            end_socket(r, type);
+        else if (r->reads_master)
+            end_terminal(r);
+    }
+    if (close(STDOUT_FILENO) < 0)
+        fail(r, "cannot write standard output", strerror(errno));
 }
 
 void relay_run(struct rdt_socket *socket, const struct relay_config *config)
@@ -139,14 +196,16 @@ void relay_run(struct rdt_socket *socket, const struct relay_config *config)
     size_t len;
     int failure;
 
+    r.reads_master = isatty(STDIN_FILENO) && ioctl(STDIN_FILENO, TIOCGPTN, &(unsigned){0}) == 0;
     progress_start(&r.progress);
     failure = pthread_create(&input, NULL, send_input, &r);
     if (failure)
         fail(&r, "cannot start a thread", strerror(failure));
-    while ((len = receive(&r, buf)) > 0)
+    while ((len = receive(&r, buf)) > 0) {
         write_output(&r, buf, len);
-    if (close(STDOUT_FILENO) < 0) /* the next program of a pipeline may be waiting for the end */
-        fail(&r, "cannot write standard output", strerror(errno));
+        r.progress.received_bytes += len;
+    }
+    end_output(&r);
     finish_direction(&r);
     if (receive(&r, buf) > 0)
         fail(&r, "transfer incomplete", "the peer sent data after its end marker");

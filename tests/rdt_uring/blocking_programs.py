@@ -10,6 +10,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import termios
 import threading
 import time
 import unittest
@@ -126,6 +127,35 @@ class Programs(unittest.TestCase):
         waiting.stdin.close()
         self.ends(waiting)
         self.ends(paused)
+
+    def test_the_end_of_data_reaches_a_program_on_one_descriptor(self):
+        master, terminal = os.openpty()
+        modes = termios.tcgetattr(terminal)
+        modes[1] &= ~termios.OPOST
+        modes[3] &= ~termios.ECHO
+        termios.tcsetattr(terminal, termios.TCSANOW, modes)
+        pairs = [[end.detach() for end in socket.socketpair(type=kind)]
+                 for kind in (socket.SOCK_STREAM, socket.SOCK_SEQPACKET, socket.SOCK_DGRAM)]
+        for ours, theirs in *pairs, (master, terminal):
+            server, address = self.listen(*LISTEN, stdin=ours, stdout=ours)
+            counter = self.start("wc", "-c", stdin=theirs, stdout=theirs)
+            os.close(ours)
+            client = self.start(*CAT, address, stdin=self.file(b"one\ntwo"))
+            self.assertEqual(counter.wait(30), 0)
+            if ours == pairs[-1][0]:
+                os.write(theirs, b"")  # A datagram socket has no other end.
+            os.close(theirs)
+            self.assertEqual(client.stdout.read(), b"7\n")
+            self.ends(client)
+            self.ends(server)
+
+    def test_a_socket_that_is_only_output_stays_open_for_later_commands(self):
+        ours, theirs = map(self.enterContext, socket.socketpair())
+        server, address = self.listen(*LISTEN, stdout=ours)
+        self.ends(self.start(*CAT, address, stdin=self.file(b"first ")))
+        self.ends(server)
+        ours.sendall(b"second")
+        self.assertEqual(theirs.recv(100), b"first second")
 
     def test_a_full_disk_fails_both_sides(self):
         with open("/dev/full", "wb") as full:
