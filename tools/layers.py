@@ -238,7 +238,7 @@ DOORS = {
                     "rdt/tools/", "cluster/runtime/host.c", "cluster/threads/thread_system.c", "tools/bench/", "tests/"),
     "threads.h":   (),
     "rdt/uring.h": ("rdt/include/", "rdt/uring/", "rdt/examples/", "cluster/runtime/host.c", "cluster/runtime/lookup.c", "lib/src/",
-                    "tools/", "tests/"),
+                    "rdt/tools/tunnel/", "tools/", "tests/"),
 }
 
 # Where an #include "name" is looked for, after the directory of the file itself.

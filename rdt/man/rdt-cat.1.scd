@@ -4,13 +4,15 @@ rdt-cat(1) "librdt"
 
 # NAME
 
-rdt-cat - copy data between two machines over reliable UDP
+rdt-cat - copy data or carry TCP connections over reliable UDP
 
 # SYNOPSIS
 
 ```
 rdt-cat [OPTION]... HOST:PORT
 rdt-cat [OPTION]... --listen [HOST]:PORT
+rdt-cat [OPTION]... --listen [HOST]:PORT --to [HOST:]PORT
+rdt-cat [OPTION]... HOST:PORT --from [HOST:]PORT
 rdt-cat --keygen FILE
 ```
 
@@ -24,13 +26,30 @@ A terminal is read only if standard output is a terminal too; Ctrl-D ends the
 input. If standard error is a terminal, it shows the progress, unless data is
 typed or printed there.
 
+At the end of the peer's data, it closes standard output. If that is the same
+socket as standard input, as under *inetd*(8), it shuts down the sending
+direction. On the master of a terminal in canonical mode, it types Ctrl-D.
+
+# TUNNEL
+
+With *--to* on the listener and *--from* on the other side, every TCP connection
+to the port of *--from* reaches the target of *--to*. Standard input and output
+are not used. The listener serves up to 64 clients, and connects only to its own
+target. Both sides run until SIGINT, SIGTERM or SIGHUP.
+
+Half-closes and resets are passed on, and a connection that is not read delays
+no other. Connections outlast an outage that is shorter than the timeout. After
+a longer one, or when a side stops, they are reset, and the client connects
+again by itself. A listener that restarts needs its earlier key for that, from
+*--key-file* or *RDT_KEY*.
+
 # KEYS
 
 With a key, data is encrypted and authenticated. The first of these applies:
 *--key-file*, *--plain*, and the environment variable *RDT_KEY*, which holds what
 a key file would. Without any of them:
 
-- A listener makes a key for its one connection, and prints the command for the
+- A listener makes a key that lasts until it exits, and prints the command for the
   other side, also with *--quiet*. That command passes the key in *RDT_KEY*,
   which other users cannot see. If the listener has several addresses, you may
   have to replace the one in the command.
@@ -45,7 +64,16 @@ holds the command for as long as the listener runs.
 # OPTIONS
 
 *-l*, *--listen*
-	Print the bound address and accept one connection. Port 0 picks a free port.
+	Print the bound address and accept one connection, or a tunnel's clients. Port 0
+	picks a free port.
+
+*--to* [_HOST_:]_PORT_
+	With *--listen*, connect each TCP connection of the tunnel to this target. The
+	default host is 127.0.0.1.
+
+*--from* [_HOST_:]_PORT_
+	Accept TCP connections for the tunnel here. The default host is 127.0.0.1,
+	which every user of this machine can reach.
 
 *-k*, *--key-file* _FILE_
 	Encrypt with this key, which the peer needs too; see *rdt_key_read*(3). A
@@ -56,7 +84,7 @@ holds the command for as long as the listener runs.
 
 *--plain*
 	Send clear text, which anyone on the path can read and alter, and accept any
-	peer. Both sides need it.
+	peer. Both sides need it. A tunnel refuses it.
 
 *-t*, *--tcp*
 	Use TCP while UDP does not pass, as through an SSH tunnel. Both sides need it.
@@ -68,7 +96,13 @@ holds the command for as long as the listener runs.
 	Give up on a peer that does not respond, from 0.1 to 86400. The default is 10
 	while connecting and then 60, but 2.5 once the peer's port has closed (10
 	with *--tcp*).
-	A peer whose input or output is blocked still responds.
+	A peer whose input or output is blocked still responds. A tunnel's listener
+	waits as long for its target to accept a connection, by default 10 seconds.
+
+*--rate-limit* _RATE_
+	Send at most this much, including headers and retransmissions, such as
+	_20mbit_. The units are bit, kbit, mbit and gbit. All clients of a listener
+	share its limit. To limit both directions, give it to both sides.
 
 *-q*, *--quiet*
 	Print only errors.
@@ -83,12 +117,14 @@ holds the command for as long as the listener runs.
 # EXIT STATUS
 
 0 if all data was written on both sides, 1 if the transfer is incomplete, 2 for
-a usage error, and 3 if no connection was made.
+a usage error, and 3 if no connection was made. A tunnel exits with 0 after a
+signal.
 
 # PROTOCOL
 
 Data travels in ordered messages of up to 65536 bytes. An empty message ends it.
 A second empty message confirms that the peer's data has been written.
+The framing of a tunnel is in librdt's _docs/tunnel.md_.
 
 # EXAMPLE
 
@@ -97,6 +133,14 @@ server$ rdt-cat --listen :7700 | tar x
 listening on [::]:7700
 on the other side, run: RDT_KEY=5f1c... rdt-cat 192.0.2.7:7700
 client$ tar c photos | RDT_KEY=5f1c... rdt-cat 192.0.2.7:7700
+```
+
+```
+server$ rdt-cat --listen :7800 --to 127.0.0.1:8080
+listening on [::]:7800
+on the other side, run: RDT_KEY=9b2e... rdt-cat 192.0.2.7:7800 --from 8081
+client$ RDT_KEY=9b2e... rdt-cat 192.0.2.7:7800 --from 8081 &
+client$ curl http://127.0.0.1:8081/
 ```
 
 # SEE ALSO

@@ -58,38 +58,41 @@ static void name_this_machine(char host[HOST_MAX])
     freeifaddrs(all);
 }
 
-static int write_command(int fd, const uint8_t key[RDT_KEY_BYTES], const struct rdt_addr *local,
-                         bool tcp)
+static int write_command(int fd, const struct invitation *invitation)
 {
+    const struct rdt_addr *local = &invitation->local;
+    char from[sizeof " --from 65535"] = "";
     char digits[2 * RDT_KEY_BYTES + 1], host[HOST_MAX] = "", address[HOST_MAX + sizeof ":65535"];
 
     for (size_t i = 0; i < RDT_KEY_BYTES; i++)
-        snprintf(digits + 2 * i, sizeof digits - 2 * i, "%02x", key[i]);
+        snprintf(digits + 2 * i, sizeof digits - 2 * i, "%02x", invitation->key[i]);
     rdt_addr_format(local, address);
     if (is_any_address(local)) {
         name_this_machine(host);
         snprintf(address, sizeof address, "%s:%u", host, local->port);
     }
+    if (invitation->from_port > 0)
+        snprintf(from, sizeof from, " --from %u", invitation->from_port);
     const char *quote = address[0] == '[' ? "'" : ""; /* a shell would expand the brackets */
-    const int len = dprintf(fd, INVITE_VARIABLE "=%s rdt-cat %s%s%s%s\n", digits,
-                            tcp ? "--tcp " : "", quote, address, quote);
+    const int len = dprintf(fd, INVITE_VARIABLE "=%s rdt-cat %s%s%s%s%s\n", digits,
+                            invitation->tcp ? "--tcp " : "", quote, address, quote, from);
 
     return len < 0 ? RDT_ESYS : 0;
 }
 
-int invite_print(const uint8_t key[RDT_KEY_BYTES], const struct rdt_addr *local, bool tcp)
+int invite_print(const struct invitation *invitation)
 {
     char pid[PID_TEXT_MAX] = ""; /* /proc may number the processes of an outer namespace */
 
     if (is_private(STDERR_FILENO)) {
         fputs("on the other side, run: ", stderr);
-        return write_command(STDERR_FILENO, key, local, tcp);
+        return write_command(STDERR_FILENO, invitation);
     }
     const int fd = memfd_create("rdt-cat", MFD_CLOEXEC);
 
     if (fd < 0)
         return RDT_ESYS;
-    if (readlink("/proc/self", pid, sizeof pid - 1) < 0 || write_command(fd, key, local, tcp)) {
+    if (readlink("/proc/self", pid, sizeof pid - 1) < 0 || write_command(fd, invitation)) {
         close(fd);
         return RDT_ESYS;
     }

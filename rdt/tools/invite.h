@@ -11,8 +11,15 @@
 
 #define INVITE_VARIABLE "RDT_KEY"
 
+struct invitation {
+    const uint8_t *key; /* RDT_KEY_BYTES */
+    struct rdt_addr local;
+    bool tcp;
+    uint16_t from_port; /* 0: the listener is no tunnel */
+};
+
 /* Prints the command to standard error.  If other users might read that, it prints the name of a
  * private file that holds the command until this process ends.  RDT_ESYS. */
-int invite_print(const uint8_t key[RDT_KEY_BYTES], const struct rdt_addr *local, bool tcp);
+int invite_print(const struct invitation *invitation);
 
 #endif

@@ -2,6 +2,7 @@
 /* rdt-cat's command line and connection setup. */
 #include "invite.h"
 #include "relay.h"
+#include "tunnel/tunnel.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -16,18 +17,31 @@
 #include <sys/random.h>
 #include <unistd.h>
 
-enum { EXIT_USAGE = 2, EXIT_NO_CONNECTION = 3, REJECTIONS_POLL_NS = 250000000 };
+enum {
+    EXIT_USAGE = 2,
+    EXIT_NO_CONNECTION = 3,
+    REJECTIONS_POLL_NS = 250000000,
+    FIRST_FREE_PORT = 1024,
+    PRIVILEGED_PORT_OFFSET = 8000, /* 22 becomes 8022 */
+};
 
 static const char usage[] =
     "Usage: rdt-cat [OPTION]... HOST:PORT\n"
     "       rdt-cat [OPTION]... --listen [HOST]:PORT\n"
+    "       rdt-cat [OPTION]... --listen [HOST]:PORT --to [HOST:]PORT\n"
+    "       rdt-cat [OPTION]... HOST:PORT --from [HOST:]PORT\n"
     "       rdt-cat --keygen FILE\n"
     "Copies standard input to the peer, and the peer's data to standard output.\n"
+    "With --to and --from, it is a tunnel for TCP connections instead.\n"
     "--listen makes a key and prints the command for the other side,\n"
     "which has the key in the environment variable " INVITE_VARIABLE ".\n"
     "\n"
     "Options:\n"
-    "  -l, --listen           accept one connection; port 0 picks a free port\n"
+    "  -l, --listen           wait for the other side; port 0 picks a free port\n"
+    "      --to [HOST:]PORT   with --listen, connect the tunnel to this TCP target\n"
+    "      --from [HOST:]PORT\n"
+    "                         accept TCP connections for the tunnel; the default\n"
+    "                         host of both options is 127.0.0.1\n"
     "  -k, --key-file FILE    use this key; the peer needs the same file\n"
     "      --keygen FILE      write a new key file and exit\n"
     "      --plain            send clear text, without a key; both sides need it\n"
@@ -35,6 +49,7 @@ static const char usage[] =
     "  -n, --no-input         do not read standard input\n"
     "  -w, --timeout SECONDS  give up on a peer that does not respond (default 10\n"
     "                         while connecting, and then 60)\n"
+    "      --rate-limit RATE  send at most this much, e.g. 20mbit\n"
     "  -q, --quiet            print only errors\n"
     "      --impair LINK      impair received packets, e.g. loss=5%,delay=20ms\n"
     "  -h, --help             show this help\n"
@@ -46,6 +61,9 @@ struct options {
     const char *address;
     const char *impair;
     const char *key_file;
+    const char *to;
+    const char *from;
+    uint64_t rate_limit_bits_per_s;
     uint64_t timeout_ns;
     bool has_timeout;
     bool listen;
@@ -66,6 +84,17 @@ static uint64_t parse_timeout(const char *text)
     exit(EXIT_USAGE);
 }
 
+static uint64_t parse_rate(const char *text)
+{
+    char why[400];
+    uint64_t bits_per_s;
+
+    if (rdt_rate_parse(&bits_per_s, text, why, sizeof why) == 0)
+        return bits_per_s;
+    fprintf(stderr, "rdt-cat: --rate-limit: %s\n", why);
+    exit(EXIT_USAGE);
+}
+
 static int keygen(const char *path)
 {
     char why[400];
@@ -76,20 +105,24 @@ static int keygen(const char *path)
     return EXIT_USAGE;
 }
 
+static const struct option names[] = {{"listen", no_argument, NULL, 'l'},
+                                      {"no-input", no_argument, NULL, 'n'},
+                                      {"timeout", required_argument, NULL, 'w'},
+                                      {"quiet", no_argument, NULL, 'q'},
+                                      {"impair", required_argument, NULL, 'i'},
+                                      {"help", no_argument, NULL, 'h'},
+                                      {"key-file", required_argument, NULL, 'k'},
+                                      {"keygen", required_argument, NULL, 'g'},
+                                      {"plain", no_argument, NULL, 'p'},
+                                      {"version", no_argument, NULL, 'V'},
+                                      {"tcp", no_argument, NULL, 't'},
+                                      {"to", required_argument, NULL, 'T'},
+                                      {"from", required_argument, NULL, 'F'},
+                                      {"rate-limit", required_argument, NULL, 'r'},
+                                      {NULL, 0, NULL, 0}};
+
 static struct options parse(int argc, char **argv)
 {
-    static const struct option names[] = {{"listen", no_argument, NULL, 'l'},
-                                          {"no-input", no_argument, NULL, 'n'},
-                                          {"timeout", required_argument, NULL, 'w'},
-                                          {"quiet", no_argument, NULL, 'q'},
-                                          {"impair", required_argument, NULL, 'i'},
-                                          {"help", no_argument, NULL, 'h'},
-                                          {"key-file", required_argument, NULL, 'k'},
-                                          {"keygen", required_argument, NULL, 'g'},
-                                          {"plain", no_argument, NULL, 'p'},
-                                          {"version", no_argument, NULL, 'V'},
-                                          {"tcp", no_argument, NULL, 't'},
-                                          {NULL, 0, NULL, 0}};
     struct options o = {.timeout_ns = 10000000000};
     int option;
 
@@ -120,6 +153,15 @@ static struct options parse(int argc, char **argv)
         case 'k':
             o.key_file = optarg;
             break;
+        case 'T':
+            o.to = optarg;
+            break;
+        case 'F':
+            o.from = optarg;
+            break;
+        case 'r':
+            o.rate_limit_bits_per_s = parse_rate(optarg);
+            break;
         case 'g':
             exit(keygen(optarg));
         case 'h':
@@ -138,13 +180,40 @@ static struct options parse(int argc, char **argv)
     return o;
 }
 
-/* Fills in `key` if the source is KEY_VARIABLE or KEY_NEW. */
+static bool is_tunnel(const struct options *o)
+{
+    return o->to || o->from;
+}
+
+/* NULL: there is none. */
+static const char *find_conflict(const struct options *o)
+{
+    if (o->to && !o->listen)
+        return "--to needs --listen; the side that connects takes --from";
+    if (o->from && o->listen)
+        return "--from cannot be combined with --listen; the listener takes --to";
+    if (is_tunnel(o) && o->plain)
+        return "a tunnel always needs a key, so it cannot be combined with --plain";
+    return NULL;
+}
+
+static enum key_source read_key(const char *path, uint8_t key[RDT_KEY_BYTES])
+{
+    char why[400];
+
+    if (rdt_key_read(key, path, why, sizeof why) == 0)
+        return KEY_FILE;
+    fprintf(stderr, "rdt-cat: %s\n", why);
+    exit(EXIT_USAGE);
+}
+
+/* Fills in `key` unless the source is KEY_NONE. */
 static enum key_source find_key(const struct options *o, uint8_t key[RDT_KEY_BYTES])
 {
     const char *secret = getenv(INVITE_VARIABLE);
 
     if (o->key_file)
-        return KEY_FILE;
+        return read_key(o->key_file, key);
     if (o->plain)
         return KEY_NONE;
     if (secret) {
@@ -159,8 +228,8 @@ static enum key_source find_key(const struct options *o, uint8_t key[RDT_KEY_BYT
     if (!o->listen) {
         fprintf(stderr,
                 "rdt-cat: a connection to %s needs a key; run the command that the "
-                "listener printed, or give both sides --key-file or --plain\n",
-                o->address);
+                "listener printed, or give both sides --key-file%s\n",
+                o->address, is_tunnel(o) ? "" : " or --plain");
         exit(EXIT_USAGE);
     }
     if (getrandom(key, RDT_KEY_BYTES, 0) == RDT_KEY_BYTES)
@@ -180,24 +249,45 @@ static void report_rejections(struct rdt_listener *listener)
     }
 }
 
+/* One above the target's, so that both sides can be tried on one machine, and never privileged. */
+static uint16_t suggest_port(uint16_t target_port)
+{
+    if (target_port < FIRST_FREE_PORT)
+        return (uint16_t)(target_port + PRIVILEGED_PORT_OFFSET);
+    return (uint16_t)(target_port < UINT16_MAX ? target_port + 1 : target_port - 1);
+}
+
+static void print_listening(const struct options *o, const struct rdt_addr *local)
+{
+    char text[RDT_ADDR_TEXT_MAX];
+
+    rdt_addr_format(local, text);
+    if (!o->quiet)
+        fprintf(stderr, "listening on %s\n", text);
+}
+
+static int show_key(const struct invitation *invitation, char *why, size_t why_cap)
+{
+    if (invite_print(invitation) == 0)
+        return 0;
+    snprintf(why, why_cap, "cannot show the new key privately: %s; use --key-file",
+             strerror(errno));
+    return RDT_ESYS;
+}
+
 static int accept_one(struct rdt_socket **out, const struct options *o,
                       const struct rdt_socket_config *config, bool has_new_key)
 {
-    char text[RDT_ADDR_TEXT_MAX];
+    struct invitation invitation = {.key = config->endpoint->key, .tcp = o->tcp};
     struct rdt_listener *listener;
-    struct rdt_addr local;
     int err = o->tcp ? rdt_listen_tcp(&listener, o->address, config)
                      : rdt_listen(&listener, o->address, config);
 
     if (err)
         return err;
-    rdt_listener_address(listener, &local);
-    rdt_addr_format(&local, text);
-    if (!o->quiet)
-        fprintf(stderr, "listening on %s\n", text);
-    if (has_new_key && invite_print(config->endpoint->key, &local, o->tcp) < 0) {
-        snprintf(config->why, config->why_cap,
-                 "cannot show the new key privately: %s; use --key-file", strerror(errno));
+    rdt_listener_address(listener, &invitation.local);
+    print_listening(o, &invitation.local);
+    if (has_new_key && show_key(&invitation, config->why, config->why_cap)) {
         rdt_listener_close(listener);
         return RDT_ESYS;
     }
@@ -211,7 +301,10 @@ static int accept_one(struct rdt_socket **out, const struct options *o,
 
 static struct rdt_config endpoint_config(const struct options *o, const uint8_t *key)
 {
-    struct rdt_config endpoint = {.size = sizeof endpoint, .connections_max = 4, .key = key};
+    struct rdt_config endpoint = {.size = sizeof endpoint,
+                                  .connections_max = 4,
+                                  .key = key,
+                                  .rate_limit_bits_per_s = o->rate_limit_bits_per_s};
 
     /* These are the library's defaults, except that a closed stream has less time. */
     if (o->tcp && !o->has_timeout) {
@@ -231,53 +324,111 @@ static void warn_of_link(const char *text)
         fprintf(stderr, "rdt-cat: warning: --impair: %s\n", why);
 }
 
-int main(int argc, char **argv)
+static int report_setup_failure(int err, const char *why)
+{
+    fprintf(stderr, "rdt-cat: %s\n", why[0] ? why : rdt_strerror(err));
+    return err == RDT_EINVAL ? EXIT_USAGE : EXIT_NO_CONNECTION;
+}
+
+/* Wipes the key, and returns the exit status. */
+static int run_tunnel(const struct options *o, uint8_t key[RDT_KEY_BYTES], enum key_source source)
 {
     char why[400] = "";
-    const struct options o = parse(argc, argv);
-    uint8_t key[RDT_KEY_BYTES];
-    const enum key_source source = find_key(&o, key);
-    const struct rdt_config endpoint =
-        endpoint_config(&o, source == KEY_VARIABLE || source == KEY_NEW ? key : NULL);
-    const struct rdt_uring_config driver = {.size = sizeof driver, .impair = o.impair};
+    const struct rdt_config endpoint = endpoint_config(o, key);
+    const struct tunnel_config config = {.address = o->address,
+                                         .tcp_address = o->listen ? o->to : o->from,
+                                         .listen = o->listen,
+                                         .tcp = o->tcp,
+                                         .quiet = o->quiet,
+                                         .impair = o->impair,
+                                         .endpoint = &endpoint,
+                                         .connect_ns = o->timeout_ns,
+                                         .dead_ns = o->has_timeout ? o->timeout_ns : 0};
+    struct tunnel *tunnel;
+    int err = tunnel_open(&tunnel, &config, why, sizeof why);
+
+    if (err)
+        return report_setup_failure(err, why);
+    struct invitation invitation = {.key = key, .local = tunnel_local(tunnel), .tcp = o->tcp};
+
+    print_listening(o, &invitation.local);
+    if (source == KEY_NEW) {
+        invitation.from_port = suggest_port(tunnel_target_port(tunnel));
+        err = show_key(&invitation, why, sizeof why);
+    }
+    rdt_wipe(key, RDT_KEY_BYTES);
+    if (err) {
+        tunnel_close(tunnel);
+        return report_setup_failure(err, why);
+    }
+    if (source == KEY_NEW && !o->quiet)
+        fputs("a restart makes a different key, unless you pass one with --key-file "
+              "or " INVITE_VARIABLE "\n",
+              stderr);
+    err = tunnel_run(tunnel);
+    tunnel_close(tunnel);
+    if (err == RDT_EREFUSED)
+        return EXIT_NO_CONNECTION;
+    return err ? EXIT_FAILURE : 0;
+}
+
+/* Likewise. */
+static int run_copy(const struct options *o, uint8_t key[RDT_KEY_BYTES], enum key_source source)
+{
+    char why[400] = "";
+    const struct rdt_config endpoint = endpoint_config(o, source == KEY_NONE ? NULL : key);
+    const struct rdt_uring_config driver = {.size = sizeof driver, .impair = o->impair};
     const struct rdt_socket_config config = {.size = sizeof config,
                                              .why = why,
                                              .why_cap = sizeof why,
                                              .message_max = RELAY_MESSAGE_MAX,
                                              .endpoint = &endpoint,
                                              .driver = &driver,
-                                             .key_file = o.key_file,
-                                             .dead_ns = o.has_timeout ? o.timeout_ns : 0,
-                                             .plain = o.plain};
+                                             .dead_ns = o->has_timeout ? o->timeout_ns : 0,
+                                             .plain = o->plain};
     const bool is_interactive = isatty(STDIN_FILENO) && isatty(STDOUT_FILENO);
     const struct relay_config relay = {
-        .no_input = o.no_input || (isatty(STDIN_FILENO) && !is_interactive),
-        .shows_progress = !o.quiet && isatty(STDERR_FILENO) && !is_interactive,
-        .shows_warning = !o.quiet};
+        .no_input = o->no_input || (isatty(STDIN_FILENO) && !is_interactive),
+        .shows_progress = !o->quiet && isatty(STDERR_FILENO) && !is_interactive,
+        .shows_warning = !o->quiet};
     struct rdt_socket *socket = NULL;
     int err;
 
+    if (o->listen)
+        err = accept_one(&socket, o, &config, source == KEY_NEW);
+    else if (o->tcp)
+        err = rdt_dial_tcp(&socket, o->address, &config, o->timeout_ns, NULL);
+    else
+        err = rdt_dial(&socket, o->address, &config, o->timeout_ns);
+    rdt_wipe(key, RDT_KEY_BYTES);
+    if (err)
+        return report_setup_failure(err, why);
+    relay_run(socket, &relay);
+    return 0;
+}
+
+int main(int argc, char **argv)
+{
+    char why[400];
+    const struct options o = parse(argc, argv);
+    const char *conflict = find_conflict(&o);
+    uint8_t key[RDT_KEY_BYTES];
+
+    if (conflict)
+        return report_setup_failure(RDT_EINVAL, conflict);
     if (fcntl(STDIN_FILENO, F_GETFD) < 0 || fcntl(STDOUT_FILENO, F_GETFD) < 0) {
         fputs("rdt-cat: standard input and output must be open; use /dev/null\n", stderr);
         return EXIT_USAGE;
     }
+    /* A socket must not take the place of standard error, or messages would mix with its data. */
+    if (fcntl(STDERR_FILENO, F_GETFD) < 0 && open("/dev/null", O_WRONLY) != STDERR_FILENO)
+        return EXIT_USAGE;
+    const enum key_source source = find_key(&o, key);
+
     if (!o.quiet && o.key_file && rdt_key_warning(o.key_file, why, sizeof why))
         fprintf(stderr, "rdt-cat: warning: %s\n", why);
     if (!o.quiet && o.impair)
         warn_of_link(o.impair);
-    why[0] = '\0';
     signal(SIGPIPE, SIG_IGN);
-    if (o.listen)
-        err = accept_one(&socket, &o, &config, source == KEY_NEW);
-    else if (o.tcp)
-        err = rdt_dial_tcp(&socket, o.address, &config, o.timeout_ns, NULL);
-    else
-        err = rdt_dial(&socket, o.address, &config, o.timeout_ns);
-    rdt_wipe(key, sizeof key);
-    if (err) {
-        fprintf(stderr, "rdt-cat: %s\n", why[0] ? why : rdt_strerror(err));
-        return err == RDT_EINVAL ? EXIT_USAGE : EXIT_NO_CONNECTION;
-    }
-    relay_run(socket, &relay);
-    return 0;
+    return is_tunnel(&o) ? run_tunnel(&o, key, source) : run_copy(&o, key, source);
 }

@@ -678,6 +678,15 @@ def framing():
                     "no-segments": greeting + struct.pack("<HH", 60, 0) + bytes(60)})
 
 
+def tunnel():
+    def message(kind, value, body=b""):
+        return struct.pack("<HBQI", 13 + len(body), kind, 1, value) + body
+
+    put("tunnel", {"stream": message(1, 0) + b"".join(message(2, seq, b"data") for seq in (2, 0, 3, 1)) + message(3, 4),
+                   "control": message(5, 65536) + message(4, 0, b"\1"), "twice": 2 * message(2, 1, b"x"),
+                   "malformed": message(2, 0) + message(4, 0, b"\4") + message(6, 0) + message(5, 0) + message(1, 0)[:9]})
+
+
 def sharing():
     head = bytes(48) + struct.pack("<IIHH", 60, 24, 1, 0)
     put("sharing", {"secondary": head + b"\x01" * 60, "primary": head + b"\x41" * 60, "cut": head + bytes(30)})
@@ -806,7 +815,7 @@ def decisions() -> None:
 
 
 def main():
-    for write in (decisions, frame, framing, sharing, handshake, encrypted, files, split, panels, service, match_store,
+    for write in (decisions, frame, framing, tunnel, sharing, handshake, encrypted, files, split, panels, service, match_store,
                   endpoint, texts, command_lines, cluster_messages, collective, coordinator, configs,
                   arrays, safetensors, idx, csv, tables, schemas, archives, images, codecs, segments, feeds, federated, secagg,
                   net_record, library, record_files):

@@ -1,0 +1,182 @@
+/* SPDX-License-Identifier: MIT */
+#include "client.h"
+
+#include "log.h"
+
+#include <errno.h>
+#include <rdt/tcp.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/epoll.h>
+#include <unistd.h>
+
+enum {
+    FIRST_ATTEMPT_NS = 250000000, /* for one of several addresses: RFC 8305, section 5 */
+    REDIAL_NS = 1000000000,       /* between attempts that the listener ends */
+    ACCEPT_RETRY_NS = 100000000,  /* while descriptors are short */
+};
+
+static void begin_outage(struct client *c, uint64_t now_ns)
+{
+    c->attempt_ns = c->config.listener->count > 1 ? FIRST_ATTEMPT_NS : c->config.timeout_ns;
+    c->outage_end_ns = now_ns + c->config.timeout_ns;
+}
+
+int client_open(struct client *c, struct rdt_addr *from, uint64_t now_ns)
+{
+    struct epoll_event event = {.events = EPOLLIN | EPOLLET, .data.ptr = NULL};
+
+    begin_outage(c, now_ns);
+    c->listener_fd = sockets_listen(from);
+    if (c->listener_fd < 0)
+        return RDT_ESYS;
+    if (epoll_ctl(c->context->epoll_fd, EPOLL_CTL_ADD, c->listener_fd, &event) == 0)
+        return 0;
+    client_close(c);
+    return RDT_ESYS;
+}
+
+void client_close(struct client *c)
+{
+    close(c->listener_fd);
+}
+
+void client_on_connected(struct client *c, uint64_t now_ns)
+{
+    c->has_answer = true;
+    c->due_ns = now_ns + c->config.timeout_ns;
+}
+
+static void reset_pending(struct client *c)
+{
+    int fd;
+
+    while ((fd = sockets_accept(c->listener_fd)) >= 0)
+        close(fd);
+}
+
+static void choose_next_address(struct client *c)
+{
+    c->address_idx = (c->address_idx + 1) % c->config.listener->count;
+    if (c->address_idx == 0)
+        c->attempt_ns =
+            2 * c->attempt_ns < c->config.timeout_ns ? 2 * c->attempt_ns : c->config.timeout_ns;
+}
+
+static void on_attempt_failed(struct client *c, const char *why, bool was_silent, uint64_t now_ns)
+{
+    const bool is_overdue = now_ns >= c->outage_end_ns;
+
+    c->state = CLIENT_PAUSED;
+    c->due_ns = was_silent ? now_ns : c->dialed_ns + REDIAL_NS;
+    choose_next_address(c);
+    if (was_silent && !is_overdue)
+        return;
+    if (!c->was_ready) {
+        fprintf(stderr, "rdt-cat: cannot connect to %s: %s\n", c->config.listener->name, why);
+        c->state = CLIENT_FAILED;
+        return;
+    }
+    if (why != c->last_failure)
+        log_failure("cannot connect to %s: %s; still trying", c->config.listener->name, why);
+    c->last_failure = why;
+    if (is_overdue)
+        reset_pending(c);
+}
+
+void client_on_closed(struct client *c, enum rdt_closed reason, const char *why, uint64_t now_ns)
+{
+    const bool has_timed_out = reason == RDT_CLOSED_LOCAL && !c->peer->failure;
+
+    c->peer = NULL;
+    if (c->state == CLIENT_READY) {
+        log_failure("lost %s: %s; connecting again", c->config.listener->name, why);
+        begin_outage(c, now_ns);
+        c->state = CLIENT_PAUSED;
+        c->due_ns = c->dialed_ns + REDIAL_NS;
+    } else if (!has_timed_out) {
+        on_attempt_failed(c, why, false, now_ns);
+    } else if (c->has_answer) {
+        on_attempt_failed(c, "it is not a tunnel; it needs --to", false, now_ns);
+    } else {
+        on_attempt_failed(c, "no response; check the listener, port and firewall", true, now_ns);
+    }
+}
+
+static void dial(struct client *c, uint64_t now_ns)
+{
+    const struct rdt_addr *address = &c->config.listener->list[c->address_idx];
+    int err = c->config.tcp ? rdt_uring_allow_tcp(c->driver, address) : 0;
+    struct rdt_conn conn;
+
+    c->dialed_ns = now_ns;
+    if (!err)
+        err = rdt_connect(c->ep, address, now_ns, &conn);
+    if (!err) {
+        c->peer = peer_open(c->context, c->ep, conn, now_ns);
+        if (!c->peer) {
+            rdt_abort(c->ep, conn, now_ns);
+            err = RDT_ENOMEM;
+        }
+    }
+    if (err) {
+        on_attempt_failed(c, rdt_strerror(err), false, now_ns);
+        return;
+    }
+    c->state = CLIENT_DIALING;
+    c->has_answer = false;
+    c->due_ns = now_ns + c->attempt_ns;
+}
+
+static void set_ready(struct client *c)
+{
+    c->state = CLIENT_READY;
+    c->due_ns = RDT_FOREVER;
+    c->was_ready = true;
+    c->last_failure = NULL;
+    if (!c->config.quiet)
+        fprintf(stderr, "connected to %s\n", c->config.listener->name);
+}
+
+/* Connections beyond a limit stay in the backlog until a stream ends. */
+static void accept_pending(struct client *c, uint64_t now_ns)
+{
+    c->due_ns = RDT_FOREVER;
+    while (c->has_pending && !c->peer->failure && c->peer->stream_count < PEER_STREAMS_MAX) {
+        const int fd = sockets_accept(c->listener_fd);
+
+        if (fd >= 0) {
+            peer_add(c->peer, fd);
+        } else if (errno == EAGAIN) {
+            c->has_pending = c->is_exhausted = false;
+        } else if (errno != ECONNABORTED) {
+            if (!c->is_exhausted)
+                log_failure("further TCP connections must wait: %s", strerror(errno));
+            c->is_exhausted = true;
+            c->due_ns = now_ns + ACCEPT_RETRY_NS;
+            return;
+        }
+    }
+}
+
+uint64_t client_run(struct client *c, uint64_t now_ns)
+{
+    if (c->state == CLIENT_DIALING && c->peer->has_greeting)
+        set_ready(c);
+    switch (c->state) {
+    case CLIENT_PAUSED:
+        if (now_ns >= c->due_ns)
+            dial(c, now_ns);
+        break;
+    case CLIENT_DIALING:
+        if (now_ns >= c->due_ns)
+            rdt_abort(c->ep, c->peer->sender.conn, now_ns);
+        break;
+    case CLIENT_READY:
+        accept_pending(c, now_ns);
+        break;
+    case CLIENT_FAILED:
+        break;
+    }
+    return c->due_ns;
+}

@@ -1,0 +1,66 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef RDT_TOOLS_TUNNEL_CLIENT_H
+#define RDT_TOOLS_TUNNEL_CLIENT_H
+
+/*
+ * The side of a tunnel that accepts TCP connections.  It keeps one librdt connection to the
+ * listener, and dials again whenever that ends.
+ *
+ * Without that connection, TCP connections wait in the kernel's backlog.  Once the listener has
+ * been away for timeout_ns, each failed attempt resets them.
+ */
+
+#include "peer.h"
+
+#include <rdt/uring.h>
+
+struct client_config {
+    const struct addresses *listener;
+    uint64_t timeout_ns;
+    bool tcp;
+    bool quiet;
+};
+
+enum client_state {
+    CLIENT_PAUSED,  /* until due_ns */
+    CLIENT_DIALING, /* until the greeting, or due_ns */
+    CLIENT_READY,
+    CLIENT_FAILED, /* it has never been ready, and has printed why */
+};
+
+struct client {
+    struct client_config config;
+    struct stream_context *context;
+    struct rdt_endpoint *ep;
+    struct rdt_uring *driver;
+
+    enum client_state state;
+    struct peer *peer; /* NULL while paused.  The caller closes it after client_on_closed */
+    size_t address_idx;
+    uint64_t attempt_ns; /* how long an address gets in this round */
+    uint64_t dialed_ns;  /* when the last attempt began */
+    uint64_t due_ns;
+    uint64_t outage_end_ns; /* timeout_ns after the start, or after the last connection ended */
+    bool has_answer;        /* the handshake of this attempt is complete */
+    bool was_ready;
+    const char *last_failure; /* it is not printed twice in a row */
+
+    int listener_fd;   /* its epoll events point to NULL */
+    bool has_pending;  /* the backlog may hold a connection */
+    bool is_exhausted; /* accepting has failed since the backlog was last empty */
+};
+
+/* Set the first four fields and zero the others before.  It fills in the port, if that is 0.
+ * RDT_ESYS. */
+int client_open(struct client *c, struct rdt_addr *from, uint64_t now_ns);
+void client_close(struct client *c);
+
+void client_on_connected(struct client *c, uint64_t now_ns);
+
+/* `why` is a constant text. */
+void client_on_closed(struct client *c, enum rdt_closed reason, const char *why, uint64_t now_ns);
+
+/* Dials and accepts.  Returns the latest time for the next call. */
+uint64_t client_run(struct client *c, uint64_t now_ns);
+
+#endif

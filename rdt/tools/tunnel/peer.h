@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef RDT_TOOLS_TUNNEL_PEER_H
+#define RDT_TOOLS_TUNNEL_PEER_H
+
+/* One librdt connection of a tunnel, and the streams that share it. */
+
+#include "stream.h"
+
+enum {
+    PEER_STREAMS_MAX = 1024, /* that a client opens at once */
+    /* For all clients together.  The listener may still write a stream that its client has freed.
+     */
+    LISTENER_STREAMS_MAX = 2 * PEER_STREAMS_MAX,
+};
+
+struct peer {
+    struct sender sender;
+    struct stream_context *context;
+    char name[RDT_ADDR_TEXT_MAX]; /* for the listener's messages */
+    bool has_greeting;            /* a client has received the listener's */
+    const char *failure;          /* NULL, or why this side has aborted the connection */
+    uint64_t last_id;             /* the streams up to this one have been opened */
+    size_t bulk_idx;              /* the stream whose turn is next */
+    size_t stream_count;
+    struct stream *streams[LISTENER_STREAMS_MAX]; /* sorted by id */
+};
+
+/* Becomes the connection's rdt_user.  NULL: out of memory. */
+struct peer *peer_open(struct stream_context *context, struct rdt_endpoint *ep,
+                       struct rdt_conn conn, uint64_t now_ns);
+
+/* Resets all TCP connections.  Call it after RDT_EV_CLOSED. */
+void peer_close(struct peer *p);
+
+/* A message that breaks the protocol aborts the connection. */
+void peer_on_message(struct peer *p, const struct rdt_event *event, uint64_t now_ns);
+
+/* Opens a stream for an accepted socket, which it takes.  Fewer than PEER_STREAMS_MAX exist. */
+void peer_add(struct peer *p, int fd);
+
+/* Moves what can be moved between the sockets and the connection, and frees finished streams. */
+void peer_run(struct peer *p, uint64_t now_ns);
+
+#endif

@@ -1,0 +1,43 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef RDT_TOOLS_TUNNEL_TUNNEL_H
+#define RDT_TOOLS_TUNNEL_TUNNEL_H
+
+/*
+ * Either side of a tunnel, which carries TCP connections over librdt (docs/tunnel.md).  One thread
+ * runs the endpoint and all sockets.  A process has at most one.
+ */
+
+#include <rdt/rdt.h>
+
+struct tunnel; /* opaque */
+
+struct tunnel_config {
+    const char *address; /* the listener's */
+    /* The listener's target, or where a client accepts.  Without a host, it is on loopback. */
+    const char *tcp_address;
+    bool listen;
+    bool tcp;
+    bool quiet;
+    const char *impair;
+    const struct rdt_config *endpoint; /* with a key */
+    uint64_t connect_ns;
+    uint64_t dead_ns; /* 0: the defaults of rdt/socket.h */
+};
+
+/* The texts of `config` are borrowed until tunnel_close.  RDT_EINVAL, RDT_ERESOLVE, RDT_ENOMEM and
+ * RDT_ESYS, which `why` explains. */
+int tunnel_open(struct tunnel **out, const struct tunnel_config *config, char *why, size_t why_cap);
+
+/* Resets the TCP connections, and notifies the peers. */
+void tunnel_close(struct tunnel *t);
+
+/* Where this side waits: for clients if it is the listener, and otherwise for TCP connections. */
+struct rdt_addr tunnel_local(const struct tunnel *t);
+
+uint16_t tunnel_target_port(const struct tunnel *t);
+
+/* Runs until SIGINT, SIGTERM or SIGHUP, and returns 0.  It prints its errors, which are
+ * RDT_EREFUSED if a client's first connection fails, and RDT_ESYS. */
+int tunnel_run(struct tunnel *t);
+
+#endif

@@ -1,0 +1,345 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: MIT
+"""tunnel.py BUILD [CLASS...]: rdt-cat's tunnel as real processes on loopback."""
+
+import contextlib
+import os
+import pathlib
+import random
+import re
+import resource
+import shlex
+import signal
+import socket
+import struct
+import subprocess
+import sys
+import tempfile
+import time
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+
+BUILD = pathlib.Path(sys.argv.pop(1)).resolve()
+CAT = BUILD / "bin/rdt-cat"
+KEY = "1" * 64
+LIMIT_S = 60  # only ends a hang
+LOSSY = ("--impair", "loss=5%,reorder=5%,delay=1ms,mtu=1500")
+
+
+def read_all(connection):
+    return b"".join(iter(lambda: connection.recv(1 << 20), b""))
+
+
+def send_all(connection, data):
+    connection.sendall(data)
+    connection.shutdown(socket.SHUT_WR)
+
+
+def reset(connection):
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    connection.close()
+
+
+def fill(connection):
+    """Sends until nothing is taken for a while, and returns the count of bytes."""
+    total = 0
+    connection.settimeout(0.5)
+    with contextlib.suppress(TimeoutError):
+        while total < 1 << 28:
+            total += connection.send(bytes(1 << 20))
+    connection.settimeout(LIMIT_S)
+    return total
+
+
+def limit_descriptors(process, spare_count):
+    limit = len(os.listdir(f"/proc/{process.pid}/fd")) + spare_count
+    resource.prlimit(process.pid, resource.RLIMIT_NOFILE, (limit, limit))
+
+
+class Case(unittest.TestCase):
+    def setUp(self):
+        socket.setdefaulttimeout(LIMIT_S)
+        self.threads = self.enterContext(ThreadPoolExecutor(32))
+        self.target = self.enterContext(socket.create_server(("127.0.0.1", 0), backlog=4096))
+        self.target_port = self.target.getsockname()[1]
+
+    def start(self, *words, key=KEY, wrapper=(), stderr=subprocess.PIPE):
+        environment = {name: value for name, value in os.environ.items() if name != "RDT_KEY"}
+        process = subprocess.Popen(
+            [*wrapper, CAT, *map(str, words)],
+            env=environment | ({"RDT_KEY": key} if key else {}),
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.DEVNULL,
+            stderr=stderr,
+            text=True,
+            preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),
+        )
+        self.enterContext(process)
+        self.addCleanup(process.kill)
+        return process
+
+    def wait_for(self, process, pattern):
+        for line in process.stderr:
+            if match := re.search(pattern, line):
+                return match
+        self.fail(f"rdt-cat ended with {process.wait()} before it printed {pattern!r}")
+
+    def serve(self, *words, **settings):
+        process = self.start(*words, **settings)
+        process.port = int(self.wait_for(process, r"^listening on 127\.0\.0\.1:(\d+)")[1])
+        return process
+
+    def listener(self, *options, port=0, **settings):
+        return self.serve("--listen", f"127.0.0.1:{port}", "--to", self.target_port, *options, **settings)
+
+    def client(self, listener, *options, **settings):
+        return self.serve(f"127.0.0.1:{listener.port}", "--from", 0, *options, **settings)
+
+    def tunnel(self, *options, **settings):
+        listener = self.listener(*options, **settings)
+        return listener, self.client(listener, *options, **settings)
+
+    def dial(self, client):
+        return self.enterContext(socket.create_connection(("127.0.0.1", client.port)))
+
+    def accept(self):
+        return self.enterContext(self.target.accept()[0])
+
+    def connect(self, client):
+        return self.dial(client), self.accept()
+
+    def exchange(self, near, far, up=b"request", down=b"reply"):
+        sends = [self.threads.submit(send_all, *job) for job in ((near, up), (far, down))]
+        received = self.threads.submit(read_all, far)
+        self.assertTrue(read_all(near) == down)
+        self.assertTrue(received.result() == up)
+        for send in sends:
+            send.result()
+
+    def assert_reset(self, connection):
+        self.assertRaises(ConnectionResetError, read_all, connection)
+
+    def assert_refused(self, client):
+        with self.assertRaises(ConnectionResetError):
+            read_all(self.dial(client))
+
+    def ends(self, process, status, error=""):
+        text = process.stderr.read()
+        self.assertEqual(process.wait(), status, text)
+        self.assertIn(error, text)
+
+
+class Quick(Case):
+    def test_the_printed_command_works(self):
+        log = self.enterContext(tempfile.NamedTemporaryFile("r"))
+        listener = self.start("--listen", "127.0.0.1:0", "--to", f"localhost:{self.target_port}", key=None, stderr=log)
+        text = ""
+        while "a restart" not in text and listener.poll() is None:
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                listener.wait(0.02)
+            text = pathlib.Path(log.name).read_text()
+        key, program, address, option, port = shlex.split(re.search("run: RDT_KEY=(.*)", text)[1])
+        self.assertEqual((program, option, int(port)), ("rdt-cat", "--from", self.target_port + 1))
+        self.exchange(*self.connect(self.serve(address, option, ":0", key=key)))
+
+    def test_endings_arrive_as_they_were_sent(self):
+        _, client = self.tunnel()
+        for step in 1, -1:
+            first, second = self.connect(client)[::step]
+            send_all(first, b"question")
+            self.assertEqual(read_all(second), b"question")
+            send_all(second, b"answer")
+            self.assertEqual(read_all(first), b"answer")
+
+            first, second = self.connect(client)[::step]
+            first.sendall(b"last words")
+            reset(first)
+            self.assertEqual(second.recv(100), b"last words")
+            self.assert_reset(second)
+
+    def test_several_clients_carry_many_connections_through_loss(self):
+        listener = self.listener(*LOSSY)
+        clients = [self.client(listener, *LOSSY) for _ in range(2)]
+        source = random.Random(1)
+        jobs = [
+            (*self.connect(client), source.randbytes(up), source.randbytes(down))
+            for client in clients
+            for up, down in ((0, 1), (16_384, 16_385), (700_001, 300_000))
+        ]
+        for done in [self.threads.submit(self.exchange, *job) for job in jobs]:
+            done.result()
+
+    def test_a_target_that_refuses_resets_the_connection(self):
+        closed = self.enterContext(socket.socket())
+        closed.bind(("127.0.0.1", 0))
+        self.target_port = closed.getsockname()[1]
+        listener, client = self.tunnel()
+        self.assert_refused(client)
+        self.wait_for(listener, "cannot connect to .*refused")
+        self.wait_for(client, "target refused")
+        closed.listen()
+        self.target = closed
+        self.exchange(*self.connect(client))
+
+    def test_stopping_either_side_resets_both_ends(self):
+        for idx, number in (0, signal.SIGINT), (1, signal.SIGTERM):
+            sides = self.tunnel()
+            ends = self.connect(sides[1])
+            sides[idx].send_signal(number)
+            self.ends(sides[idx], 0)
+            for end in ends:
+                self.assert_reset(end)
+
+    def test_errors(self):
+        listener = self.listener()
+        address = f"127.0.0.1:{listener.port}"
+        for words, key, status, error in (
+            ((address, "--from", 0), None, 2, "needs a key"),
+            ((address, "--from", 0), "2" * 64, 3, "different keys"),
+            ((address, "--from", 0, "--plain"), KEY, 2, "always needs a key"),
+            (("-l", "127.0.0.1:0", "--to", self.target_port, "--plain"), KEY, 2, "always needs a key"),
+            ((address, "--to", self.target_port), KEY, 2, "needs --listen"),
+            (("-l", "127.0.0.1:0", "--from", 0), KEY, 2, "cannot be combined"),
+            (("-l", "127.0.0.1:0", "--to", 0), KEY, 2, "1 to 65535"),
+            ((address, "--from", 65536), KEY, 2, "invalid address"),
+            ((address, "--from", self.target_port), KEY, 3, "in use"),
+            ((address, "--from", 0, "--rate-limit", "5"), KEY, 2, "--rate-limit"),
+        ):
+            with self.subTest(words):
+                self.ends(self.start(*words, key=key), status, error)
+
+
+class Long(Case):
+    def test_tcp_and_epoll(self):
+        data = random.Random(2).randbytes(3_000_000)
+        for _, client in self.tunnel("--tcp"), self.tunnel(wrapper=[BUILD / "bin-tests/without_io_uring"]):
+            self.exchange(*self.connect(client), data, data[::-1])
+
+    def test_a_stalled_connection_is_bounded_and_delays_no_other(self):
+        _, client = self.tunnel()
+        stalled = [self.connect(client)[::step] for step in (1, -1, 1)]
+        totals = [fill(writer) for writer, _ in stalled]
+        self.assertLess(max(totals), 64 << 20)  # with the buffers of four sockets
+        data = random.Random(3).randbytes(30_000_000)
+        self.exchange(*self.connect(client), data, data)
+        for (writer, reader), total in zip(stalled[:2], totals, strict=False):
+            writer.shutdown(socket.SHUT_WR)
+            self.assertEqual(len(read_all(reader)), total)
+        writer, reader = stalled[2]
+        reset(reader)
+        self.assertRaises(ConnectionError, writer.sendall, data)
+
+    def test_a_reset_reaches_a_program_that_only_writes(self):
+        _, client = self.tunnel()
+        near, far = self.connect(client)
+        fill(near)
+        fill(far)
+        reset(near)
+        self.assertRaises(ConnectionError, far.sendall, bytes(1 << 26))
+
+    def test_a_target_that_hangs_times_out_and_delays_no_other(self):
+        listener = self.listener("--timeout", 3)
+        client = self.client(listener)
+        near, far = self.connect(client)
+        self.target.listen(0)
+        self.enterContext(socket.create_connection(self.target.getsockname()))  # fills its backlog
+        hanging = self.dial(client)
+        near.sendall(b"x")
+        self.assertEqual(far.recv(1), b"x")
+        self.assert_reset(hanging)
+        self.wait_for(client, "does not respond")
+        self.exchange(near, far)
+
+    def test_a_target_may_stop_reading_for_longer_than_the_timeout(self):
+        listener = self.listener("--timeout", 3)
+        near, far = self.connect(self.client(listener))
+        total = fill(near)
+        self.assertRaises(subprocess.TimeoutExpired, listener.wait, 5)
+        near.shutdown(socket.SHUT_WR)
+        self.assertEqual(len(read_all(far)), total)
+
+    def test_a_killed_listener_resets_connections_and_may_return(self):
+        for options in (), ("--tcp",):
+            listener, client = self.tunnel(*options)
+            ends = self.connect(client)
+            listener.kill()
+            listener.wait()
+            self.listener(*options, port=listener.port)
+            for end in ends:
+                self.assert_reset(end)
+            self.exchange(*self.connect(client))
+
+    def test_a_killed_client_resets_connections(self):
+        listener, client = self.tunnel()
+        ends = self.connect(client)
+        client.kill()
+        for end in ends:
+            self.assert_reset(end)
+        self.exchange(*self.connect(self.client(listener)))
+
+    def test_a_short_outage_is_survived_and_a_long_one_is_recovered_from(self):
+        listener = self.listener()
+        patient, hasty = self.client(listener), self.client(listener, "--timeout", 2)
+        kept, lost = self.connect(patient), self.connect(hasty)
+        listener.send_signal(signal.SIGSTOP)
+        self.assert_reset(lost[0])
+        self.assert_refused(hasty)
+        listener.send_signal(signal.SIGCONT)
+        self.wait_for(hasty, "still trying")
+        self.wait_for(hasty, "^connected")
+        self.assert_reset(lost[1])
+        self.exchange(*kept)
+        self.exchange(*self.connect(hasty))
+
+    def test_a_client_without_descriptors_lets_connections_wait(self):
+        _, client = self.tunnel()
+        self.wait_for(client, "^connected")
+        limit_descriptors(client, 1)
+        waiting = [self.dial(client) for _ in range(4)]
+        self.wait_for(client, "must wait: ")
+        for near in waiting:
+            self.exchange(near, self.accept())
+
+    def test_a_listener_without_descriptors_resets_further_connections(self):
+        listener, client = self.tunnel()
+        limit_descriptors(listener, 1)
+        first = self.connect(client)
+        self.assert_refused(client)
+        self.wait_for(client, "too many connections")
+        self.exchange(*first)
+        self.exchange(*self.connect(client))
+
+    def test_the_limits_on_streams(self):
+        hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+        if hard_limit < 5000:
+            self.skipTest("too few descriptors")
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
+        listener = self.listener()
+        clients = [self.client(listener) for _ in range(3)]
+        pairs = [self.connect(client) for client in clients[:2] for _ in range(1024)]
+        waiting = self.dial(clients[0])
+        self.assert_refused(clients[2])
+        self.exchange(*pairs[-1])
+        self.exchange(*pairs[0])
+        self.exchange(waiting, self.accept())
+
+    def test_a_side_that_is_no_tunnel_is_refused(self):
+        for options in (), ("--no-input",):
+            self.ends(self.client(self.serve("--listen", "127.0.0.1:0", *options)), 3, "not a tunnel")
+        listener = self.listener()
+        self.ends(self.start(f"127.0.0.1:{listener.port}"), 1, "transfer incomplete")
+        self.wait_for(listener, "not a tunnel")
+
+    def test_a_listener_that_never_answers_ends_the_client(self):
+        silent = self.enterContext(socket.socket(type=socket.SOCK_DGRAM))
+        silent.bind(("127.0.0.1", 0))
+        self.ends(self.start(f"localhost:{silent.getsockname()[1]}", "--from", 0, "-w", 0.6), 3, "no response")
+
+    def test_the_rate_limit_holds(self):
+        ends = self.connect(self.tunnel("--rate-limit", "1mbit")[1])
+        started = time.monotonic()
+        self.exchange(*ends, down=bytes(250_000))
+        self.assertGreater(time.monotonic() - started, 1.9)  # A busy machine only adds to it.
+
+
+unittest.main()
