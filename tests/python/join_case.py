@@ -12,7 +12,7 @@ import unittest
 from pathlib import Path
 
 LIMIT_S = 300
-# A host takes the first free ports, and needs them again to resume. So each test program has an address of its own.
+# A host needs its port again to resume. So each test program has an address of its own.
 LISTEN = f"{ipaddress.IPv4Address('127.64.0.0') + os.getpid()}:0"
 LOOPBACK = ("--listen", LISTEN)
 

@@ -10,12 +10,13 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from gradwire import InputError
+from gradwire import InputError, PeerError
+from gradwire._hosting.host import _listener, _ports
 from gradwire._hosting.local._session import Session
 from gradwire._hosting.net._ticket import ANY_RUN, Address, Ticket
 from gradwire.cli._pool_job import pool_name
 from gradwire._hosting.host._host import Host
-from gradwire._hosting.host._options import HostOptions
+from gradwire._hosting.host._options import FIRST_PORT, HostOptions
 from gradwire._script_job._kind import SCRIPT as KIND
 from join_case import LISTEN, LOOPBACK, JoinCase
 
@@ -86,6 +87,29 @@ class StoredTest(JoinCase):
     def test_no_other_run_takes_the_port_of_an_idle_pool(self):
         runs = (("a", "lab"), ("b", "other"), ("c", None))
         self.assertEqual(len({self.tickets(out, pool)[0].addresses[0].port for out, pool in runs}), 3)
+
+    def tried_ports(self, out, pool, listen, taken=()):
+        """Nothing listens."""
+        ports = []
+
+        def server(address, *_):
+            ports.append(Address.parse(address, 0).port)
+            if ports[-1] in taken:
+                raise PeerError("it is in use")
+            return mock.Mock()
+
+        with mock.patch.object(_listener, "Server", server):
+            self.assertEqual(self.tickets(out, pool, listen)[0].addresses[0].port, ports[-1])
+        return ports
+
+    def test_port_0_is_a_free_port_that_stays_with_the_ticket(self):
+        self.assertEqual(self.tried_ports("usual", None, "127.0.0.1"), [FIRST_PORT])
+        for out, pool in (("single", None), ("pooled", "lab")):
+            (port,) = self.tried_ports(out, pool, "127.0.0.1:0")
+            self.assertIn(port, _ports.FREE_PORTS)
+            self.assertEqual(self.tried_ports(out, pool, "127.0.0.1:0"), [port])
+        self.assertRaisesRegex(PeerError, "machines dial it", self.tried_ports, "next", "lab", "", [port])
+        self.assertIn(self.tried_ports("usual", None, "127.0.0.1:0", [FIRST_PORT])[-1], _ports.FREE_PORTS)
 
     def test_a_damaged_pool_and_a_bad_name_are_refused(self):
         self.tickets("a")

@@ -38,8 +38,8 @@ def add_host_arguments(parser: argparse.ArgumentParser) -> None:
         "--listen",
         default="",
         metavar="ADDR:PORT",
-        help=f"listen at this port, for UDP and TCP (default: all addresses, and the first free port "
-        f"from {FIRST_PORT}, or the pool's)",
+        help=f"listen at this port, for UDP and TCP; 0 is any free one (default: all addresses, and the first free "
+        f"port from {FIRST_PORT}, or the pool's)",
     )
     parser.add_argument(
         "--address",

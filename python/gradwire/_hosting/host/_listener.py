@@ -23,10 +23,11 @@ from ..net._ticket import ADDRESSES_MAX, ANY_RUN, Address, Ticket
 from ._announcer import host_addresses
 from ._options import HostOptions
 from ._pool import Pool, pool_turn, ports_of_pools, state_directory
-from ._ports import ports_for_pool, ports_for_run
+from ._ports import ports_at_random, ports_for_pool, ports_for_run
 from ._stored_run import StoredRun
 
 _PORTS_TRIED = 64
+_NO_PORT = -1  # in --listen, where 0 asks for any free one
 _RELEASE_S = 10  # The kernel may close the port of a killed command later than it releases its lock.
 
 
@@ -62,13 +63,19 @@ class Listener:
 
     def _candidates(self) -> list[Address]:
         """Machines that wait for a pool's next run keep dialling its port, so no other run takes that unasked."""
-        host, given_port = Address.parse(self._options.listen, 0)
-        if port := given_port or self._stored.record.get("port", 0):
-            return [Address(host, port)]
+        host, given_port = Address.parse(self._options.listen, _NO_PORT)
+        if given_port > 0:
+            return [Address(host, given_port)]
+        earlier = [Address(host, port)] if (port := self._stored.record.get("port")) else []
+        if earlier and (self._pool or given_port == _NO_PORT):
+            return earlier
+        if given_port == 0:
+            ports = ports_at_random()
+        else:
+            ports = ports_for_pool(self._options.addresses) if self._pool else ports_for_run()
         reserved = ports_of_pools()
-        ports = ports_for_pool(self._options.addresses) if self._pool else ports_for_run()
         unreserved = (port for port in ports if port not in reserved)
-        return [Address(host, port) for port in itertools.islice(unreserved, _PORTS_TRIED)]
+        return earlier + [Address(host, port) for port in itertools.islice(unreserved, _PORTS_TRIED)]
 
     def _attempts(self) -> Iterator[Address]:
         deadline = time.monotonic() + _RELEASE_S

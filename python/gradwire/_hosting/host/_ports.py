@@ -9,6 +9,7 @@ Firewalls and containers are usually set up for FIRST_PORT, which therefore goes
 import contextlib
 import itertools
 import os
+import random
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -23,6 +24,8 @@ _ORDINARY_USERS = range(1000, 60000)
 # so that user IDs which differ by a round number get different ports.
 _USERS_FIRST_PORT, _USERS_PORT_COUNT = 10000, 6997
 _STRIDE = 701  # It keeps a user's further pools away from the ports of neighbouring IDs.
+# For port 0. A ticket needs its port again later, when an outgoing connection could have one that the kernel chose.
+FREE_PORTS = range(17200, 20000)
 
 
 def main_user() -> int:
@@ -40,6 +43,10 @@ def _is_forwarded(given_addresses: Sequence[str]) -> bool:
     """A port that was forwarded before the pool existed can only lead to FIRST_PORT."""
     has_outer_port = any(Address.parse(text, 0).port for text in given_addresses)
     return has_outer_port or bool(public_addresses(Address("", FIRST_PORT)))
+
+
+def ports_at_random() -> Iterator[int]:
+    return iter(random.SystemRandom().sample(FREE_PORTS, len(FREE_PORTS)))
 
 
 def ports_for_run() -> Iterator[int]:
