@@ -10,6 +10,7 @@ import io
 import json
 import random
 import subprocess
+import tarfile
 import zipfile
 
 import numpy as np
@@ -20,14 +21,23 @@ from gradwire import COORDINATOR, PATIENCE, main
 STEMS = ("apple", "meta", "labels", "ids_a", "config", "cache", "names", "README", "größe", "b c", "part-7", "keys")
 SUBFOLDERS = ("2024", "more/old", "_new", "lang=en")
 FORMATS = ("npy", "npz", "fvecs", "csv", "tsv", "csv.gz", "jsonl", "json", "wide.jsonl")
-ODD_SUFFIXES = ("{}.1", "{}.bak", "dat", "zip")
+ODD_SUFFIXES = ("{}.1", "{}.bak", "dat")
+ARCHIVES = {"zip": None, "tar": "", "tar.gz": "gz", "tgz": "gz", "tar.xz": "xz", "tar.bz2": "bz2"}
 TOP = 3
 
 
-def zipped(name, content):
+def archived(suffix, members, form=tarfile.PAX_FORMAT):
     data = io.BytesIO()
-    with zipfile.ZipFile(data, "w") as archive:
-        archive.writestr(name, content)
+    if suffix == "zip":
+        with zipfile.ZipFile(data, "w") as archive:
+            for name, content in members.items():
+                archive.writestr(name, content)
+    else:
+        with tarfile.open(fileobj=data, mode=f"w:{ARCHIVES[suffix]}", format=form) as archive:
+            for name, content in members.items():
+                member = tarfile.TarInfo(name)
+                member.size, member.mtime = len(content), 0.5  # The fraction needs a header of its own in pax.
+                archive.addfile(member, io.BytesIO(content))
     return data.getvalue()
 
 
@@ -42,7 +52,9 @@ DESCRIPTIONS = {
     "notes/run.out": "[2024-03-01] step 1 of 3, loss 0.5\ndone\n",
     "notes/usage.md": "A vector looks like this:\n" + "0.5 " * 20,
     "notes/SUMS.md5": "9e107d9d372bb6826bd81d3542a419d6  part-7.npy\n",
-    "images/more.zip": zipped("a.jpg", "picture"),
+    "images/more.zip": archived("zip", {"a.jpg": b"picture"}),
+    "images/more.tar.gz": archived("tar.gz", {"a.jpg": b"picture", "labels.csv": b"path,label\na.jpg,cat\n"}),
+    "notes/run.log.xz": b"\xfd7zXZ\0",
 }
 
 
@@ -98,10 +110,8 @@ def check_folder(place, rng):
         order = rng.sample(range(place.width), place.width) if index > 0 and rng.random() < 0.5 else None
         path = place.path / place.put(f"folder/{subfolder}/{stem}.{form}", encoded(form, rows, order))
         if index > 0 and rng.random() < 0.2:
-            is_plain, suffix = False, rng.choice(ODD_SUFFIXES).format(form)
-            data = zipped(f"more{index}", path.read_bytes()) if suffix == "zip" else path.read_bytes()
-            path.unlink()
-            path.with_name(f"more{index}.zip" if suffix == "zip" else f"{stem}.{suffix}").write_bytes(data)
+            is_plain = False
+            path.rename(path.with_name(f"{stem}.{rng.choice(ODD_SUFFIXES).format(form)}"))
         elif rng.random() < 0.2:
             path.with_name(f"latest{index}.{form}").symlink_to(path.name)
     # Beside other shards, a table or an array that only describes them could be taken for the records.
@@ -154,9 +164,34 @@ def check_shard_columns(place, rng):
     assert search(place, "single") is None and "look like ids" in place.log, place.log
 
 
+def check_archives_and_links(place, rng):
+    """No shard is lost in an archive, or read twice under two names."""
+    place.width, form = 5, rng.choice(FORMATS[2:])
+    parts = [random_rows(rng, 4, place.width) for _ in range(3)]
+    place.put("queries.csv", wide_table(np.vstack(parts)))
+    first, _, last = (place.path / place.put(f"folder/part{i}.{form}", encoded(form, parts[i])) for i in range(3))
+
+    suffix = rng.choice(sorted(ARCHIVES))
+    members = rng.choice(({}, {"README": b"Vectors.\n" * 1000}))
+    members[rng.choice(("part2", last.name, "long/" * 30 + last.name))] = last.read_bytes()
+    last.unlink()
+    data = archived(suffix, members, rng.choice((tarfile.GNU_FORMAT, tarfile.PAX_FORMAT)))
+    archive = place.path / place.put(f"folder/part2.{suffix}", data)
+    assert search(place, "folder") is None and archive.name in place.log, f"{suffix} {list(members)}\n{place.log}"
+    archive.unlink()
+
+    last.hardlink_to(first)
+    assert search(place, "folder") is None and "same file" in place.log, place.log
+    twice = place.put("all.csv", wide_table(np.vstack([*parts[:2], parts[0]])))
+    assert search(place, "folder/part*") == search(place, twice) is not None, place.log
+    last.rename(place.path / "backup")
+    assert search(place, "folder") is not None, place.log
+
+
 def check_seeds(seeds):
     for seed in seeds:
-        for check in (check_folder, check_array, check_shard_columns)[: 2 + (seed % 4 == 3)]:
+        rarer = {2: [check_archives_and_links], 3: [check_shard_columns]}.get(seed % 4, [])
+        for check in (check_folder, check_array, *rarer):
             with Records() as place:
                 try:
                     check(place, random.Random(seed))

@@ -12,6 +12,7 @@ import math
 import pathlib
 import pickle
 import struct
+import tarfile
 import zipfile
 
 CORPUS = pathlib.Path(__file__).resolve().parent / "corpus"
@@ -538,6 +539,14 @@ def archives():
                 "one-hot": archive(zipfile.ZIP_DEFLATED, "|b1", (2, 2), b"\1\0\0\1")})
 
 
+def archive_names():
+    archive, member = io.BytesIO(), tarfile.TarInfo("long/" * 21 + "e.npy")
+    with zipfile.ZipFile(archive, "w") as file:
+        file.writestr(zipfile.ZipInfo("e.npy"), "")
+    put("archive_names", {"zip": archive.getvalue(), "gnu": member.tobuf(tarfile.GNU_FORMAT),
+                          "pax": member.tobuf(tarfile.PAX_FORMAT)})
+
+
 def record_files():
     head = "{'descr': '%s', 'fortran_order': False, 'shape': %s, }"
     vectors = npy(head % ("<f2", (2, 2)), bytes(8))
@@ -818,7 +827,7 @@ def main():
     for write in (decisions, frame, framing, tunnel, sharing, handshake, encrypted, files, split, panels, service, match_store,
                   endpoint, texts, command_lines, cluster_messages, collective, coordinator, configs,
                   arrays, safetensors, idx, csv, tables, schemas, archives, images, codecs, segments, feeds, federated, secagg,
-                  net_record, library, record_files):
+                  net_record, library, record_files, archive_names):
         write()
     print(f"{sum(1 for _ in CORPUS.rglob('seed-*'))} seeds")
 

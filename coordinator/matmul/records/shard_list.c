@@ -2,9 +2,11 @@
 #include <coordinator/matmul/records/shard_list.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/matmul/records/archive_names.h>
 #include <coordinator/matmul/records/folder_child.h>
 #include <coordinator/setup/folder_kind.h>
 #include <coordinator/store/file_system.h>
+#include <nn/internal/file_head.h>
 
 #include <assert.h>
 #include <dirent.h>
@@ -18,17 +20,12 @@
 #include <string.h>
 #include <unistd.h>
 
-#define DIGITS "0123456789"
+#define DIGITS     "0123456789"
+#define GZIP_MAGIC "\x1f\x8b"
 
 enum { SHARDS_MAX = 1 << 20, DEPTH_MAX = 8, NAMES_SHOWN = 5 };
 
-enum {
-    HEAD_LEN = 4096,
-    ZIP_NAME_LEN_AT = 26,
-    ZIP_NAME_AT = 30,
-    TAR_MARK_AT = 257,
-    TAR_BLOCK = 512
-};
+enum { HEAD_LEN = 4096, ARCHIVE_HEAD_LEN = 1 << 18 };
 
 /* Of equally many files, the earlier suffix wins.  The last few often only describe the shards. */
 static const char *const suffixes[] = {
@@ -303,41 +300,60 @@ static bool refuse_folder(const struct shard_list *list, const struct input_requ
         request->path, folders.text, folders.count > NAMES_SHOWN ? ", ..." : "");
 }
 
-/* No reader takes these, so they cannot be shown to have no records.  Some are unfinished
- * downloads, or numbered parts. */
-static bool is_foreign(const struct shard *file)
-{
-    return fnmatch("*.@(@(csv|tsv|json|jsonl|npy|parquet|?vecs).*(+([0-9]).)@(zst|bz2|xz|lz4|zip|"
-                   "part|filepart|crdownload|incomplete|+([0-9]))|orc|avro)",
-                   shard_name(file), FNM_EXTMATCH | FNM_CASEFOLD) == 0;
-}
-
 /* A folder may have millions of images, and a notebook or a log may quote a vector. */
 static bool is_media_or_document(const struct shard *file)
 {
     return fnmatch("*.@(jp?(e)g|png|webp|gif|bmp|tif?(f)|svg|wav|flac|mp[34]|pdf|md|rst|htm?(l)|"
-                   "xml|y?(a)ml|toml|log|ipynb|py|sh|tar.gz|tgz)?(.+([0-9]))?(.gz)",
+                   "xml|y?(a)ml|toml|log|ipynb|py|sh)?(.+([0-9]))?(.@(gz|zst|bz2|xz|lz4))",
                    shard_name(file), FNM_EXTMATCH | FNM_CASEFOLD) == 0;
 }
 
-/* Is the first file of a ZIP or tar archive named like a shard?  Its folders precede it.  pandas
- * names it after the archive, without a suffix. */
-static bool archives_records(const struct shard *file, const char *head, size_t len)
+/* No reader takes these, so they cannot be shown to have no records.  Some are unfinished
+ * downloads, or numbered parts. */
+static bool is_foreign(const struct shard *file)
 {
-    char name[UCHAR_MAX + 1] = "/";
+    return !is_media_or_document(file) &&
+           fnmatch("*.@(@(csv|tsv|json|jsonl|npy|parquet|?vecs).*(+([0-9]).)@(zip|part|filepart|"
+                   "crdownload|incomplete|+([0-9]))|@(?(t)@(zst|bz2|xz)|lz4|7z|rar)?(.+([0-9]))|"
+                   "orc|avro)",
+                   shard_name(file), FNM_EXTMATCH | FNM_CASEFOLD) == 0;
+}
 
-    for (size_t at = 0; at + ZIP_NAME_AT < len && fnmatch("*/", name, 0) == 0; at++) {
-        if (strncmp(head, "PK", 2) == 0 && strncmp(head + at, "PK\3\4", 4) == 0)
-            snprintf(name, sizeof name, "%.*s", (uint8_t)head[at + ZIP_NAME_LEN_AT],
-                     head + at + ZIP_NAME_AT);
-        else if (at % TAR_BLOCK == TAR_MARK_AT && strncmp(head + at, "ustar", 5) == 0)
-            snprintf(name, sizeof name, "%.100s", head + at - TAR_MARK_AT);
+/* `best` is the shards' kind.  pandas names a member after its archive, without a suffix. */
+static bool is_named_like_shard(const struct shard *member, const struct shard *archive,
+                                size_t best)
+{
+    const char *name = member->path, *archive_name = shard_name(archive);
+    const bool has_archive_name = strlen(name) == strcspn(archive_name, ".") &&
+                                  strncmp(name, archive_name, strlen(name)) == 0;
+
+    return has_archive_name || kind_of(member) < STRONG_SUFFIXES || kind_of(member) == best;
+}
+
+enum archive_kind { ARCHIVE_NONE, ARCHIVE_OF_SHARDS, ARCHIVE_OF_OTHERS };
+
+/* `head` has the file's first bytes.  Listing all members of a gzipped archive of images would take
+ * as long as unpacking it. */
+static enum archive_kind archive_kind_of(const struct shard *file, size_t best, const char *head,
+                                         size_t len)
+{
+    struct archive_names names = {.head = head, .len = len};
+    enum archive_kind kind = ARCHIVE_NONE;
+    char name[PATH_MAX];
+
+    if (strncmp(head, GZIP_MAGIC, strlen(GZIP_MAGIC)) != 0 && !archive_names_next(&names, name))
+        return ARCHIVE_NONE;
+    char *longer = malloc(ARCHIVE_HEAD_LEN);
+    if (!longer)
+        return ARCHIVE_OF_SHARDS;
+    names = (struct archive_names){longer, nn_file_head(file->path, longer, ARCHIVE_HEAD_LEN), 0};
+    while (kind != ARCHIVE_OF_SHARDS && archive_names_next(&names, name)) {
+        const struct shard member = {.path = name};
+
+        kind = is_named_like_shard(&member, file, best) ? ARCHIVE_OF_SHARDS : ARCHIVE_OF_OTHERS;
     }
-    const bool has_archive_name = !strchr(name, '.') &&
-                                  strlen(name) == strcspn(shard_name(file), ".") &&
-                                  strncmp(name, shard_name(file), strlen(name)) == 0;
-
-    return has_archive_name || kind_of(&(struct shard){.path = name}) < STRONG_SUFFIXES;
+    free(longer);
+    return kind;
 }
 
 /* The vecs formats have no mark, but each row begins with its length. */
@@ -354,10 +370,10 @@ static bool has_row_lengths(const char *head, uint64_t file_len)
 enum head_kind { HEAD_OTHER, HEAD_TEXT, HEAD_DATA_FORMAT, HEAD_VECS };
 
 /* What the first bytes show of a file whose suffix is unknown. */
-static enum head_kind head_kind_of(const struct shard *file)
+static enum head_kind head_kind_of(const struct shard *file, size_t best)
 {
     static const char *const magics[] = {"PAR1",    "\x93NUMPY", "ARROW1",
-                                         "\x89HDF", "\x1f\x8b",  "\xff\xff\xff\xff"};
+                                         "\x89HDF", GZIP_MAGIC,  "\xff\xff\xff\xff"};
     char head[HEAD_LEN + 1] = "";
 
     if (!S_ISREG(file->opened.st_mode) || is_media_or_document(file))
@@ -367,11 +383,12 @@ static enum head_kind head_kind_of(const struct shard *file)
         return HEAD_OTHER;
     const ssize_t got = read(fd, head, HEAD_LEN);
     close(fd);
+    const enum archive_kind archive = archive_kind_of(file, best, head, got > 0 ? (size_t)got : 0);
+    if (archive != ARCHIVE_NONE)
+        return archive == ARCHIVE_OF_SHARDS ? HEAD_DATA_FORMAT : HEAD_OTHER;
     for (size_t i = 0; i < sizeof magics / sizeof *magics; i++)
         if (strncmp(head, magics[i], strlen(magics[i])) == 0)
             return HEAD_DATA_FORMAT;
-    if (got > 0 && archives_records(file, head, (size_t)got))
-        return HEAD_DATA_FORMAT;
     if (has_row_lengths(head, (uint64_t)file->opened.st_size))
         return HEAD_VECS;
     const bool is_text = (ssize_t)strlen(head) == got;
@@ -379,13 +396,14 @@ static enum head_kind head_kind_of(const struct shard *file)
     return is_text && (got == HEAD_LEN || strpbrk(head, DIGITS)) ? HEAD_TEXT : HEAD_OTHER;
 }
 
-static bool may_have_records(const struct shard *file, const struct input_request *request)
+static bool may_have_records(const struct shard *file, const struct input_request *request,
+                             size_t best)
 {
     const bool is_empty = S_ISREG(file->opened.st_mode) && file->opened.st_size == 0;
     struct stat output;
 
     if (is_empty ||
-        (kind_of(file) == KINDS && !is_foreign(file) && head_kind_of(file) == HEAD_OTHER))
+        (kind_of(file) == KINDS && !is_foreign(file) && head_kind_of(file, best) == HEAD_OTHER))
         return false;
     return stat(request->output, &output) < 0 || output.st_dev != file->opened.st_dev ||
            output.st_ino != file->opened.st_ino;
@@ -398,7 +416,7 @@ static bool is_ignored(const char *name)
 }
 
 static bool add_subfolder(struct shard_list *others, const struct input_request *request,
-                          char *folder)
+                          char *folder, size_t best)
 {
     const size_t first = others->count;
     FTS *tree = fts_open((char *[]){folder, NULL}, FTS_LOGICAL, NULL);
@@ -413,7 +431,7 @@ static bool add_subfolder(struct shard_list *others, const struct input_request 
         } else if (entry->fts_info == FTS_F &&
                    may_have_records(
                        &(struct shard){.path = entry->fts_path, .opened = *entry->fts_statp},
-                       request)) {
+                       request, best)) {
             ok = add_file(others, request, entry->fts_path);
         }
     }
@@ -445,8 +463,9 @@ static bool set_aside_others(struct shard_list *list, const struct input_request
             continue;
         }
         if (S_ISDIR(file->opened.st_mode))
-            ok = ok && (is_partition(file) || add_subfolder(list->others, request, file->path));
-        else if (!has_manifest && may_have_records(file, request))
+            ok = ok &&
+                 (is_partition(file) || add_subfolder(list->others, request, file->path, best));
+        else if (!has_manifest && may_have_records(file, request, best))
             ok = ok && add_file(list->others, request, file->path);
         else
             add_name(&unread, shard_name(file));
@@ -493,7 +512,7 @@ static int by_identity(const void *left, const void *right)
         return a->opened.st_dev < b->opened.st_dev ? -1 : 1;
     if (a->opened.st_ino != b->opened.st_ino)
         return a->opened.st_ino < b->opened.st_ino ? -1 : 1;
-    return is_link(a) - is_link(b);
+    return is_link(a) != is_link(b) ? is_link(a) - is_link(b) : by_natural_order(a, b);
 }
 
 /* Would the file be read, if the link to it would? */
@@ -505,10 +524,22 @@ static bool can_replace(const struct shard *file, const struct shard *link)
            (kind <= link_kind || (kind < KINDS && kind == link_kind + SUFFIXES));
 }
 
-/* A link such as latest.npy only gives a shard a second name.  But two links to a file elsewhere
- * may also be equal shards, which a cache stores once. */
+/* For two names of one file.  Some network file systems give different files the same inode. */
+static bool would_be_read_twice(const struct shard *first, const struct shard *second, size_t best)
+{
+    const size_t kind = kind_of(first), other = kind_of(second);
+    const bool are_links = is_link(first) || first->opened.st_nlink > 1;
+    const bool are_shards = kind < KINDS && other < KINDS && kind % SUFFIXES == other % SUFFIXES &&
+                            (kind == best || other == best);
+
+    return are_links && are_shards && first->opened.st_size > 0;
+}
+
+/* A symbolic link such as latest.npy only gives a shard a second name.  But two hard links, or two
+ * links to a file elsewhere, may also be equal shards, which a cache stores once. */
 static void drop_aliases(struct shard_list *list, const struct input_request *request, bool is_tree)
 {
+    const size_t best = choose_kind(list);
     struct name_sample aliases = {.count = 0};
     size_t kept = 0;
 
@@ -525,7 +556,7 @@ static void drop_aliases(struct shard_list *list, const struct input_request *re
             free(file->path);
             continue;
         }
-        if (is_same && is_tree && is_link(last) && kind_of(file) < STRONG_SUFFIXES) {
+        if (is_same && is_tree && would_be_read_twice(last, file, best)) {
             failure_doubt(request->failure,
                           "%.250s: links to the same file as %.100s; remove one, or choose the "
                           "files with a quoted pattern",
@@ -723,7 +754,7 @@ static void doubt_other(const struct shard *file, const struct input_request *re
 static bool only_describes(const struct shard *file, size_t best)
 {
     const size_t kind = kind_of(file);
-    const enum head_kind head = kind == KINDS ? head_kind_of(file) : HEAD_OTHER;
+    const enum head_kind head = kind == KINDS ? head_kind_of(file, best) : HEAD_OTHER;
 
     if (kind == best || head == HEAD_VECS || file->content == SHARD_LIKELY_VECTORS)
         return false;

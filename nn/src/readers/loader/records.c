@@ -2,6 +2,7 @@
 #include "nn/records.h"
 
 #include "matrix_table.h"
+#include "nn/internal/file_head.h"
 #include "record_arrays.h"
 #include "record_format.h"
 
@@ -12,6 +13,11 @@ struct nn_records {
     struct nn_matrix_table *table;
     struct record_arrays *arrays;
 };
+
+size_t nn_file_head(const char *path, void *bytes, unsigned len)
+{
+    return file_peek_up_to(path, bytes, len);
+}
 
 int nn_records_open(struct nn_records **out, struct nn_records_info *info, const char *path,
                     const struct nn_records_options *options, struct nn_notes *notes,
