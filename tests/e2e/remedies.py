@@ -142,6 +142,7 @@ def notations():
         lambda size: f"USD {size:,.2f}",
         lambda size: f"np.float64({size:.2f})",
         lambda size: f"{size / 1000:.2f}K" if size > 1000 else f"{size:.1f}",
+        lambda size: f"{size / 1000:.3f} kg" if size > 2000 else f"{size:.1f} g",
         lambda size: f"{abs(size - 5000):.2f}" + "-" * int(size < 5000),
         lambda size: f"{int(size // 60)}:{int(size % 60):02}",
     ):

@@ -125,6 +125,46 @@ def decimal_labels(rng, _seed):
     assert "use target" in refusal({"x": x, "y": measured(rng)}, "--label", "y")
 
 
+def labels_in_two_cases(rng, seed):
+    """They are one class only if the features do not tell them apart."""
+    codes = sorted((("a", "A", "b", "B"), ("Co", "CO", "Ni"), ("polish", "Polish", "other", "none"))[seed % 3])
+    picks, x = rng.integers(len(codes), size=ROWS), measured(rng)
+    coded, plain = renamed(codes, picks)
+    features = {"x": x, "z": (rng.permutation(len(codes))[picks] + measured(rng) / 2).round(3)}
+    assert "different classes" in refusal(features | {"y": coded}, "--label", "y")
+    assert trained(features | {"y": coded}, "--label", "y", *UNCHECKED).hash == (
+        trained(features | {"y": plain}, "--label", "y", *UNCHECKED).hash
+    )
+    rows, words = np.arange(ROWS), np.where(x > 0, "yes", "no")
+    features, later = {"day": rows // 4, "x": x}, np.where(rows < 0.7 * ROWS, words, np.char.upper(words))
+    assert trained(features | {"y": later}, "--label", "y").schema["classes"] == ["no", "yes"]
+
+
+def weak_codes(rng, _seed):
+    """Many codes that explain an eighth of the variance. A measurement stays one even if rows are repeated."""
+    picks, x = rng.integers(400, size=4000), rng.normal(size=4000).round(3)
+    y = (0.4 * rng.normal(size=400)[picks] + rng.normal(size=4000)).round(3)
+    repeated = np.r_[:2000, :2000]
+    amounts = {"item": picks[repeated], "x": x, "y": (picks / 400 + x)[repeated].round(3)}
+    codes = {"item": picks, "x": x, "y": y}
+    readings = {"item": rng.normal(1000, 40, 4000).astype(int)[repeated], "x": x, "y": y[repeated]}
+    days = {name: column[np.argsort(picks)] for name, column in codes.items()}
+    for table in (codes, amounts, readings, days):
+        said = run("init", write("t.csv", table), "--target", "y").stdout
+        assert ("categorical feature" in said) == (table is codes), said
+
+
+def prices(rng, seed):
+    """Each price has its own answer, as where it stands for a product. But later rows will have new prices."""
+    picks, x = rng.integers(30, size=ROWS), measured(rng)
+    rest = {"x": x, "y": (rng.normal(size=30)[picks] + x / 5).round(3)}
+    name = ("price", "unitCost", "fee_usd", "rent_per_month")[seed % 4]
+    for column in ({name: 100 + 7 * picks}, {name: 2 + picks / 4}, {"preis": (picks / 2 + 0.99).round(2)}):
+        assert "categorical feature" not in run("init", write("t.csv", column | rest), "--target", "y").stdout
+    for name in ("cost_center", "price_code"):
+        assert "categorical feature" in run("init", write("t.csv", {name: picks} | rest), "--target", "y").stdout
+
+
 def written(*words, code=0):
     """Trains on t.csv, which has one feature, with a configuration that init did not write."""
     model = {"input": [1], "layers": [{"dense": 1}], "loss": "mse"}
@@ -348,6 +388,9 @@ if __name__ == "__main__":
         unordered_codes,
         shaped_codes,
         decimal_labels,
+        labels_in_two_cases,
+        weak_codes,
+        prices,
         padded_codes,
         respelled_numbers,
         category_na,

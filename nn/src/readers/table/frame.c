@@ -992,6 +992,20 @@ int nn_frame_end(struct frame_walk *walk)
     return NN_OK;
 }
 
+bool nn_frame_is_sorted(const struct frame *frame, size_t column)
+{
+    bool rises = false, falls = false;
+
+    for (size_t row = 1; row < frame->rows && !(rises && falls); row++) {
+        const float before = frame->cells[(row - 1) * frame->width + column];
+        const float cell = frame->cells[row * frame->width + column];
+
+        rises |= cell > before;
+        falls |= cell < before;
+    }
+    return rises != falls;
+}
+
 bool nn_frame_has_typos(const struct frame_column *column)
 {
     return column->texts > 0 && column->texts <= column->numbers &&

@@ -101,6 +101,9 @@ struct frame_walk nn_frame_walk(const struct frame *frame);
 bool nn_frame_step(struct frame_walk *walk);
 int nn_frame_end(struct frame_walk *walk);
 
+/* Do the cells of a parsed column only rise, or only fall? */
+bool nn_frame_is_sorted(const struct frame *frame, size_t column);
+
 /* Is it a numeric column with a few typing errors? */
 bool nn_frame_has_typos(const struct frame_column *column);
 

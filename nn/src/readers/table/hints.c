@@ -30,6 +30,7 @@ enum {
 static const double skewness_min = 1.75;
 static const double trend_min = 0.8;   /* the share of a target's variance that a line explains */
 static const double z_score_min = 4.5; /* Chance reaches it in one of 150,000 columns. */
+static const double weak_ratio_min = 0.75; /* von Neumann's, for codes with a weak effect */
 
 struct pair {
     float value, answer;
@@ -120,6 +121,21 @@ static enum naming naming_of(const char *name)
 bool nn_hints_is_code_name(const char *name)
 {
     return naming_of(name) != NAMING_PLAIN;
+}
+
+/* Such are "unit_price", "price_usd" and "cost_per_day", but not "cost_center". */
+static bool is_money_name(const char *name)
+{
+    char spaced[2 * CELL_TEXT_MAX], word[WORD_BYTES_MAX];
+    bool is_money = false;
+
+    for (struct cell rest = words_of(name, spaced); nn_words_next(&rest, word);) {
+        if (nn_cell_is_in(nn_cell_of(word), "of\nper\nin"))
+            break;
+        is_money = nn_cell_is_in(nn_cell_of(word), "price\ncost\namount\nfee\nfare\nrent\nsalary\n"
+                                                   "wage\nincome\nusd\neur\ngbp");
+    }
+    return is_money;
 }
 
 bool nn_hints_is_unit_name(const char *name)
@@ -415,14 +431,18 @@ static bool is_numeric_date(const struct survey *survey, const struct nn_column 
     return bad <= bad_max;
 }
 
+/* How much the mean answer differs between neighbouring numbers. */
+struct steps {
+    double to_chance; /* about 1 if the answer is a smooth function of the number, or of nothing */
+    double to_any;    /* von Neumann's ratio: about 1 if neighbours differ as much as any two */
+};
+
 /*
- * Are the numbers labels without an order?  Then the mean answer differs as much between
- * neighbouring numbers as between any two (von Neumann's ratio), and by more than chance explains.
  * The answer is reduced to yes or no around `pivot`, so that its outliers do not count.
  * Both sides of the ratio weigh a pair of neighbours alike, so frequent values do not distort it.
  * One large step is no evidence, because a threshold explains it.
  */
-static bool has_no_order(const struct survey *survey, float pivot)
+static struct steps measure_steps(const struct survey *survey, float pivot)
 {
     double within = 0, steps = 0, largest = 0, last_mean = 0, last_rows = 0;
     double weights = 0, total = 0, squares = 0; /* of the means at both ends of each step */
@@ -455,7 +475,17 @@ static bool has_no_order(const struct survey *survey, float pivot)
         last_rows = rows;
     }
     const double between = squares - total * total / weights;
-    return (steps - largest) / (groups - 2) > 3 * within / (count - groups) && 2 * steps > between;
+    const double chance = within / (count - groups);
+
+    return (struct steps){(steps - largest) / (groups - 2) / chance, steps / between};
+}
+
+/* Are the numbers labels without an order? */
+static bool has_no_order(const struct survey *survey, float pivot)
+{
+    const struct steps steps = measure_steps(survey, pivot);
+
+    return steps.to_chance > 3 && steps.to_any > 0.5;
 }
 
 /* The rank-sum test of the sorted pairs, whose answers are reduced to yes or no around `pivot`. */
@@ -478,6 +508,37 @@ static bool follows_order(const struct survey *survey, float pivot)
     }
     const double deviation = sqrt(yes * (count - yes) * (count + 1) / 12);
     return fabs(ranks - yes * (count + 1) / 2) > z_score_min * deviation;
+}
+
+/* Neighbouring values of a measurement are about equally frequent, as under a bell curve.  It is
+ * von Neumann's ratio of the sorted pairs' counts. */
+static bool has_smooth_counts(const struct survey *survey)
+{
+    const double mean = (double)survey->count / (double)survey->distinct;
+    double steps = 0, squares = 0, last_rows = 0;
+
+    for (size_t first = 0, end = 0; first < survey->count; first = end) {
+        while (end < survey->count && survey->pairs[end].value == survey->pairs[first].value)
+            end++;
+        const double rows = (double)(end - first);
+
+        steps += first > 0 ? (rows - last_rows) * (rows - last_rows) : 0;
+        squares += (rows - mean) * (rows - mean);
+        last_rows = rows;
+    }
+    return steps / 2 < weak_ratio_min * squares;
+}
+
+/* Among many values, smaller steps than those of has_no_order are beyond chance too: their mean
+ * square has the relative variance 3 / values.  But repeated rows also cause such steps in a
+ * measurement, so neither the answers nor the counts may show any order. */
+static bool has_weak_codes(const struct survey *survey, float pivot)
+{
+    const struct steps steps = measure_steps(survey, pivot);
+    const double deviation = sqrt(3 / (double)survey->distinct);
+
+    return steps.to_chance > 1 + z_score_min * deviation && steps.to_any > weak_ratio_min &&
+           !follows_order(survey, pivot) && !has_smooth_counts(survey);
 }
 
 /* Do the answers show that a column is an amount, although its name may be that of a code? */
@@ -538,6 +599,20 @@ static bool describes_groups(struct survey *survey, size_t idx)
     return false;
 }
 
+/* Do most of the sorted values end like 4.49, 4.95 or 4.99? */
+static bool has_price_endings(const struct survey *survey)
+{
+    size_t prices = 0;
+
+    for (size_t i = 0; i < survey->count; i++) {
+        const float value = survey->pairs[i].value, cents = roundf(100 * (value - floorf(value)));
+
+        if (i == 0 || value > survey->pairs[i - 1].value)
+            prices += cents == 49 || cents == 95 || cents == 99;
+    }
+    return 2 * prices > survey->distinct;
+}
+
 /* It may replace the survey's pairs, and the column's cells. */
 static bool is_code(struct survey *survey, const struct nn_column *column, size_t idx, float pivot)
 {
@@ -558,20 +633,18 @@ static bool is_code(struct survey *survey, const struct nn_column *column, size_
     const struct schema_column centered = {.offset = (double)survey->low};
     if (is_rounded && nn_centering_apply(&centered, survey->frame, idx))
         return false;
-    return draw_codes(survey, column, idx, is_rounded) && has_no_order(survey, pivot) &&
-           (!has_fractions || nn_hints_is_code_name(column->name) ||
-            !describes_groups(survey, idx));
-}
+    if (!draw_codes(survey, column, idx, is_rounded))
+        return false;
+    const bool has_code_name = nn_hints_is_code_name(column->name);
+    if (!has_code_name && (is_money_name(column->name) || has_price_endings(survey)))
+        return false;
+    if (has_no_order(survey, pivot))
+        return !has_fractions || has_code_name || !describes_groups(survey, idx);
+    /* Days have weak effects too, but later rows have new ones. */
+    const bool may_be_time = column->hints.counts_time || nn_frame_is_sorted(survey->frame, idx);
 
-static bool is_sorted(const struct frame *frame, size_t idx)
-{
-    bool rises = false, falls = false;
-
-    for (size_t row = 1; row < frame->rows && !(rises && falls); row++) {
-        rises |= cell_at(frame, row, idx) > cell_at(frame, row - 1, idx);
-        falls |= cell_at(frame, row, idx) < cell_at(frame, row - 1, idx);
-    }
-    return rises != falls;
+    return !has_fractions && !may_be_time && has_weak_codes(survey, pivot) &&
+           !describes_groups(survey, idx);
 }
 
 /* A serial number in a file that is sorted by its answers predicts them, but only in that file. */
@@ -583,11 +656,12 @@ static void find_leak(const struct survey *survey, struct nn_column *out, size_t
         survey->frame->width <= 2 || survey->answer == NAMES_NONE)
         return;
     if (survey->has_classes) {
-        out->hints.is_leak = 4 * changes < survey->changes && is_sorted(survey->frame, idx);
+        out->hints.is_leak =
+            4 * changes < survey->changes && nn_frame_is_sorted(survey->frame, idx);
         out->hints.separates_classes = changes < survey->classes && 4 * changes < survey->changes;
     } else {
-        out->hints.is_leak = !out->hints.counts_time && is_sorted(survey->frame, idx) &&
-                             is_sorted(survey->frame, survey->answer);
+        out->hints.is_leak = !out->hints.counts_time && nn_frame_is_sorted(survey->frame, idx) &&
+                             nn_frame_is_sorted(survey->frame, survey->answer);
     }
 }
 
@@ -740,31 +814,38 @@ static float number_within(const char *text, char decimal)
     return (float)(strchr(text, '-') ? -value : value);
 }
 
-/* Do the values differ in little but their digits? */
-static bool has_few_notations(const struct names *values)
+/* A hash of what surrounds the digits. */
+static uint64_t notation_of(const char *text)
 {
-    uint64_t notations[NOTATIONS_MAX + 1];
+    char rest[CELL_TEXT_MAX];
+    size_t len = 0;
+
+    for (const char *at = text; *at && len < sizeof rest; at++) {
+        if (!strchr("0123456789.,:-", *at))
+            rest[len++] = *at;
+    }
+    return nn_hash64(rest, len);
+}
+
+/* Returns how many there are.  It stops above NOTATIONS_MAX. */
+static size_t list_notations(const struct names *values, uint64_t out[NOTATIONS_MAX + 1])
+{
     size_t count = 0;
 
     for (size_t i = 0; i < values->count && i < TEXTS_READ && count <= NOTATIONS_MAX; i++) {
-        char rest[CELL_TEXT_MAX];
-        size_t len = 0, known = 0;
+        size_t known = 0;
 
-        for (const char *at = nn_names_at(values, i); *at && len < sizeof rest; at++) {
-            if (!strchr("0123456789.,:-", *at))
-                rest[len++] = *at;
-        }
-        notations[count] = nn_hash64(rest, len);
-        while (notations[known] != notations[count])
+        out[count] = notation_of(nn_names_at(values, i));
+        while (out[known] != out[count])
             known++;
         count += known == count;
     }
-    return count <= NOTATIONS_MAX;
+    return count;
 }
 
-/* Such a column would be left out as an identifier, or be taken for words. */
-static bool hides_numbers(struct survey *survey, const struct nn_column *column, size_t idx,
-                          float pivot)
+/* Draws the numbers within the cells of one notation, or for NULL of all.  Returns whether most of
+ * those cells have one. */
+static bool draw_hidden_numbers(struct survey *survey, size_t idx, const uint64_t *notation)
 {
     const struct frame *frame = survey->frame;
     const struct names *values = &frame->columns[idx].values;
@@ -772,23 +853,44 @@ static bool hides_numbers(struct survey *survey, const struct nn_column *column,
     const size_t rows = frame->columns[idx].overflowed ? values->count : frame->rows;
     size_t present = 0;
 
-    if (!column->is_identifier || column->is_answer || column->hints.is_date ||
-        column->hints.is_code || survey->answer == NAMES_NONE ||
-        nn_hints_is_code_name(column->name) || !has_few_notations(values))
-        return false;
     survey->count = survey->distinct = 0;
     for (size_t row = 0; row < rows; row += rows / SAMPLE_ROWS + 1) {
         const float code = cell_at(frame, row, idx), answer = cell_at(frame, row, survey->answer);
 
         if (isnan(code) || isnan(answer))
             continue;
-        const float value = number_within(nn_names_at(values, (size_t)code), frame->decimal);
+        const char *text = nn_names_at(values, (size_t)code);
+        if (notation && notation_of(text) != *notation)
+            continue;
+        const float value = number_within(text, frame->decimal);
         present++;
         if (!isnan(value))
             survey->pairs[survey->count++] = (struct pair){value, answer};
     }
     sort_pairs(survey);
-    return 2 * survey->count > present && follows_order(survey, pivot);
+    return 2 * survey->count > present;
+}
+
+/* Such a column would be left out as an identifier, or be taken for words. */
+static bool hides_numbers(struct survey *survey, const struct nn_column *column, size_t idx,
+                          float pivot)
+{
+    uint64_t notations[NOTATIONS_MAX + 1];
+
+    if (!column->is_identifier || column->is_answer || column->hints.is_date ||
+        column->hints.is_code || survey->answer == NAMES_NONE ||
+        nn_hints_is_code_name(column->name))
+        return false;
+    const size_t count = list_notations(&survey->frame->columns[idx].values, notations);
+    if (count > NOTATIONS_MAX || !draw_hidden_numbers(survey, idx, NULL))
+        return false;
+    bool has_order = follows_order(survey, pivot);
+
+    /* In different units, as with 950.5 g and 1.2 kg, only the numbers of each unit are in order.
+     */
+    for (size_t i = 0; !has_order && count > 1 && i < count; i++)
+        has_order = draw_hidden_numbers(survey, idx, &notations[i]) && follows_order(survey, pivot);
+    return has_order;
 }
 
 /* ---------- answers ---------- */

@@ -83,33 +83,35 @@ static bool does_case_matter(const struct groups *groups, const struct names *va
 }
 
 struct tally {
-    double rows, sum; /* of the answers */
-    double high;      /* rows whose answer is above the mean of their key */
+    double rows, sum; /* of the other column */
+    double high;      /* rows in which that is above the mean of their key */
 };
 
-/* Do the spellings of one key have different answers?  It is Pearson's test, with 1 added to each
- * variance so that a rare spelling cannot decide.  `tallies` is zeroed, and (2 * values). */
-static bool do_answers_differ(const struct frame *frame, size_t idx, size_t answer,
-                              const struct groups *groups, struct tally *tallies)
+/* Do the spellings of one key have different values in the other column?  It is Pearson's test,
+ * with 1 added to each variance so that a rare spelling cannot decide.  `tallies` is scratch space
+ * of (2 * values). */
+static bool tells_apart(const struct frame *frame, size_t idx, size_t other,
+                        const struct groups *groups, struct tally *tallies)
 {
     const size_t count = frame->columns[idx].values.count;
     const double freedom = (double)(count - groups->keys.count);
     struct tally *of_keys = tallies + count;
     double statistic = 0;
 
+    memset(tallies, 0, 2 * count * sizeof *tallies);
     for (size_t pass = 0; pass < 2; pass++) {
         for (size_t row = 0; row < frame->rows; row++) {
             const float *cells = &frame->cells[row * frame->width];
 
-            if (isnan(cells[idx]) || isnan(cells[answer]))
+            if (isnan(cells[idx]) || isnan(cells[other]))
                 continue;
             struct tally *own = &tallies[(size_t)cells[idx]];
             struct tally *key = &of_keys[groups->of_value[(size_t)cells[idx]]];
             if (pass == 0) {
                 own->rows++;
                 key->rows++;
-                key->sum += (double)cells[answer];
-            } else if ((double)cells[answer] * key->rows > key->sum) {
+                key->sum += (double)cells[other];
+            } else if ((double)cells[other] * key->rows > key->sum) {
                 own->high++;
                 key->high++;
             }
@@ -166,25 +168,66 @@ int nn_spellings_refuse_number(const struct frame *frame, size_t idx, const char
                         nn_frame_name(frame, idx), number);
 }
 
+static int refuse_labels(const struct frame *frame, size_t idx, size_t feature,
+                         const struct groups *groups)
+{
+    const struct names *values = &frame->columns[idx].values;
+    size_t example = 0;
+
+    while (groups->leaders[groups->of_value[example]] == example)
+        example++;
+    return nn_load_fail(frame->load,
+                        "column '%.30s' has labels such as '%.30s' and '%.30s', whose rows differ "
+                        "in '%.30s'; if they are different classes, set data.csv.check to false, "
+                        "and if not, spell them alike",
+                        nn_frame_name(frame, idx), nn_names_at(values, example),
+                        nn_names_at(values, groups->leaders[groups->of_value[example]]),
+                        nn_frame_name(frame, feature));
+}
+
+/* Labels whose features differ may be classes such as a and A, or come from two sources.  Text is
+ * no evidence, since a whole row may be in capitals.  A sorted column, such as the time, only shows
+ * that the spelling has changed. */
+static int merge_labels(struct frame *frame, size_t idx, const struct groups *groups,
+                        struct tally *tallies)
+{
+    for (size_t i = 0; load_refuses_doubts(frame->load) && i < frame->width; i++) {
+        const struct frame_column *column = &frame->columns[i];
+
+        if (column->type == COLUMN_NUMBER && !column->is_answer && !nn_frame_is_sorted(frame, i) &&
+            tells_apart(frame, idx, i, groups, tallies))
+            return refuse_labels(frame, idx, i, groups);
+    }
+    return merge(frame, idx, groups);
+}
+
 /* Codes such as aX and Ax stay apart if the first answer tells them apart. */
-static int merge_unless_codes(struct frame *frame, size_t idx, const struct groups *groups)
+static int merge_unless_codes(struct frame *frame, size_t idx, const struct groups *groups,
+                              struct tally *tallies)
 {
     size_t answer = 0;
 
     while (answer < frame->width && !frame->columns[answer].is_answer)
         answer++;
-    if (answer == frame->width || frame->columns[idx].is_answer)
+    if (answer == frame->width)
         return merge(frame, idx, groups);
     /* A row in capitals would otherwise seem to have a class of its own. */
     const int err = nn_spellings_merge(frame, answer);
-    if (err)
+    if (err || tells_apart(frame, idx, answer, groups, tallies))
         return err;
+    return merge(frame, idx, groups);
+}
+
+static int settle(struct frame *frame, size_t idx, const struct groups *groups)
+{
     struct tally *tallies = calloc(2 * frame->columns[idx].values.count, sizeof *tallies);
+
     if (!tallies)
         return load_no_memory(frame->load);
-    const bool are_codes = do_answers_differ(frame, idx, answer, groups, tallies);
+    const int err = frame->columns[idx].is_answer ? merge_labels(frame, idx, groups, tallies)
+                                                  : merge_unless_codes(frame, idx, groups, tallies);
     free(tallies);
-    return are_codes ? NN_OK : merge(frame, idx, groups);
+    return err;
 }
 
 int nn_spellings_merge(struct frame *frame, size_t idx)
@@ -208,7 +251,7 @@ int nn_spellings_merge(struct frame *frame, size_t idx)
     }
     int err = open_groups(&groups, values, rows) ? NN_OK : load_no_memory(frame->load);
     if (!err && groups.keys.count < values->count && !does_case_matter(&groups, values))
-        err = merge_unless_codes(frame, idx, &groups);
+        err = settle(frame, idx, &groups);
     close_groups(&groups);
     free(rows);
     return err;

@@ -12,7 +12,7 @@
 int nn_spellings_refuse_number(const struct frame *frame, size_t idx, const char *number);
 
 /* For training data: the most frequent spelling stands for the others, unless their answers differ.
- * It may merge the labels too. */
+ * It may merge the labels too, and refuses those whose spellings have different features. */
 int nn_spellings_merge(struct frame *frame, size_t idx);
 
 /* For other data: a value that is not among the trained ones takes the spelling of one that is. */
