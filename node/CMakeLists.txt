@@ -9,7 +9,8 @@ add_library(node_core STATIC node.c matmul/bounds_store.c matmul/matrix.c matmul
   matmul/panel_disk.c matmul/panel_assembly.c matmul/panel_store.c matmul/tile_queue.c train/constants.c train/data.c
   train/engine.c train/executor.c train/feed.c train/follower.c train/supply.c train/trainer.c
   train/link_timer.c train/mapped_sets.c train/round_trips.c train/peer_load.c
-  train/transfer.c federated/learner.c federated/ledger.c federated/row_sketch.c
+  train/transfer.c federated/learner.c federated/ledger.c federated/local_round.c
+  federated/norm_shift.c federated/row_sketch.c
   federated/offers.c federated/site.c
   federated/approval.c federated/description.c federated/state_dir.c idle.c invited.c ticket_argument.c succession.c)
 target_compile_definitions(node_core PRIVATE _GNU_SOURCE)

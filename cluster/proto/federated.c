@@ -4,6 +4,7 @@
 #include <cluster/secagg/secret.h>
 #include <cluster/util/text.h>
 
+#include <float.h>
 #include <math.h>
 
 static_assert((int)FEDERATED_DIGEST_LEN == SECRET_LEN, "a digest is the key of the next");
@@ -146,6 +147,32 @@ bool federated_group_has(struct federated_group group, const char *name)
             return true;
     }
     return false;
+}
+
+static void wire_plan(struct wire_cursor *c, struct federated_plan *plan)
+{
+    wire_u32(c, &plan->samples_max);
+    wire_f64(c, &plan->gradient_max);
+    wire_bool(c, &plan->keeps_correction);
+    wire_bool(c, &plan->only_measures);
+}
+
+void federated_plan_encode(const struct federated_plan *plan, uint8_t out[FEDERATED_PLAN_LEN])
+{
+    struct wire_cursor w = wire_writer(out, FEDERATED_PLAN_LEN);
+    struct federated_plan copy = *plan;
+
+    wire_plan(&w, &copy);
+    assert(w.len == FEDERATED_PLAN_LEN);
+}
+
+bool federated_plan_decode(struct federated_plan *out, const uint8_t *body, size_t len)
+{
+    struct wire_cursor r = wire_reader(body, len);
+
+    wire_plan(&r, out);
+    return !r.failed && out->samples_max <= FEDERATED_SAMPLES_MAX && out->gradient_max > 0 &&
+           out->gradient_max <= (double)FLT_MAX;
 }
 
 size_t federated_cohort_len(const struct federated_cohort *cohort)

@@ -77,7 +77,22 @@ bool federated_group_next(struct federated_group *rest, char name[BODY_NAME_MAX]
 uint32_t federated_group_size(struct federated_group group);
 bool federated_group_has(struct federated_group group, const char *name);
 
-/* The body of FED_TASK for a secure sum. */
+/* The start of the body of FED_TASK for training. */
+struct federated_plan {
+    uint32_t samples_max;  /* of the round's largest site, which sets the number of steps */
+    double gradient_max;   /* to which a site limits each value of its mean gradient */
+    bool keeps_correction; /* otherwise the site trains without one */
+    bool only_measures;    /* the statistics of batch_norm, without any step */
+};
+
+enum { FEDERATED_PLAN_LEN = 14 };
+
+void federated_plan_encode(const struct federated_plan *plan, uint8_t out[FEDERATED_PLAN_LEN]);
+
+/* The body may continue. */
+bool federated_plan_decode(struct federated_plan *out, const uint8_t *body, size_t len);
+
+/* The rest of the body of FED_TASK, for a secure sum. */
 struct federated_cohort {
     uint32_t count;
     const uint8_t *labels;      /* (count): as for secagg_client_set_groups */

@@ -5,6 +5,7 @@
 #include <nn/internal/log_factor.h>
 #include <nn/running.h>
 
+#include <float.h>
 #include <inttypes.h>
 #include <math.h>
 #include <stdlib.h>
@@ -68,6 +69,11 @@ static uint32_t round_of(const struct federation *fed)
     return (uint32_t)fed->life.step - (fed->task == TASK_EVALUATE || fed->task == TASK_CALIBRATE);
 }
 
+static const char *task_name(const struct federation *fed)
+{
+    return fed->is_probe ? "probe" : task_names[fed->task];
+}
+
 /* ---------- starting a task ---------- */
 
 /* `cohort` is NULL for a plain sum. */
@@ -100,14 +106,56 @@ static void send_task(struct federation *fed, const struct member *member,
                                               .round = round_of(fed),
                                               .reshuffles = fed->reshuffles}};
     struct action *send = member_send(members, member, head);
+    const size_t plan_len = fed->task == TASK_TRAIN ? FEDERATED_PLAN_LEN : 0;
 
-    if (!cohort)
-        return;
-    cohort->own = groups_get(&fed->sites.groups, site->group);
-    uint8_t *body = actions_new_body(members->out, send, federated_cohort_len(cohort));
+    if (cohort)
+        cohort->own = groups_get(&fed->sites.groups, site->group);
+    const size_t len = plan_len + (cohort ? federated_cohort_len(cohort) : 0);
+    uint8_t *body = len > 0 ? actions_new_body(members->out, send, len) : NULL;
 
-    if (body)
-        federated_cohort_encode(cohort, body);
+    fed->plan.keeps_correction = site->correction != 0;
+    if (body && plan_len > 0)
+        federated_plan_encode(&fed->plan, body);
+    if (body && cohort)
+        federated_cohort_encode(cohort, body + plan_len);
+}
+
+static bool has_running_statistics(const struct nn_model *model)
+{
+    for (uint32_t idx = 0; idx < nn_model_tensors(model); idx++)
+        if (nn_model_tensor(model, idx).moving)
+            return true;
+    return false;
+}
+
+/* Before the first round, the sites check whether batch_norm suits them. */
+static bool must_measure(const struct federation *fed)
+{
+    const struct members *members = &fed->life.members;
+
+    if (fed->life.step > 0 || members->able < 2 || !has_running_statistics(fed->config.run.model))
+        return false;
+    for (uint32_t i = 0; i < members->end; i++)
+        if (member_is_able(&members->all[i]) && !fed->sites.entries[i].was_measured)
+            return true;
+    return false;
+}
+
+static void plan_training(struct federation *fed, struct member *const *cohort, uint32_t count)
+{
+    const bool is_secure = fed->config.settings.threshold > 0;
+    const bool are_corrected = sites_align_corrections(&fed->sites, cohort, count);
+    const bool must_correct = !are_corrected && count > 1 && fed->life.step > 0 && !fed->has_probed;
+
+    /* Half of the clip leaves a margin for rounding. */
+    fed->plan = (struct federated_plan){.gradient_max = is_secure ? fed->config.clip / 2 : FLT_MAX,
+                                        .only_measures = must_measure(fed)};
+    fed->is_probe = must_correct || fed->plan.only_measures;
+    for (uint32_t i = 0; i < count; i++) {
+        const uint32_t samples = fed->sites.entries[cohort[i]->idx].samples;
+
+        fed->plan.samples_max = samples > fed->plan.samples_max ? samples : fed->plan.samples_max;
+    }
 }
 
 /* Also sends the task. */
@@ -125,7 +173,7 @@ static bool open_aggregation(struct federation *fed, struct member *const *cohor
 
     params.value_count = round_sum_count(fed, fed->task) * federated_digits_each(fed->task);
     if (fed->task == TASK_TRAIN) {
-        params.value_count = fed->parameters;
+        params.value_count = 2 * fed->parameters;
         params.clip = config->clip;
         params.weight_limit = 0;
         for (uint32_t i = 0; i < count; i++)
@@ -190,7 +238,7 @@ static void start_task(struct federation *fed, enum federated_task task)
     struct cohort_rule rule = {
         .needs_test = task == TASK_EVALUATE,
         .avoids_late = fed->aborts > 0,
-        .fraction = task == TASK_TRAIN ? fed->config.fraction : 1,
+        .fraction = task == TASK_TRAIN && !must_measure(fed) ? fed->config.fraction : 1,
         .min = task == TASK_EVALUATE && !is_secure ? 1 : fed->life.config.min_nodes,
         .max = is_secure ? SECAGG_CLIENTS_MAX : COORD_NODES_MAX,
         .seed = fed->config.run.seed,
@@ -218,6 +266,9 @@ static void start_task(struct federation *fed, enum federated_task task)
     }
     fed->task = task;
     fed->tasks++;
+    fed->is_probe = false;
+    if (task == TASK_TRAIN)
+        plan_training(fed, cohort, count);
     if (!open_aggregation(fed, cohort, count, rule.min))
         round_interrupt(fed, EXIT_OTHER, "not enough memory for the nodes' updates");
 }
@@ -248,6 +299,8 @@ static bool apply_update(struct federation *fed, struct federated_result *sum)
 
     if (sum->counters[COUNTER_DIVERGED] > 0)
         return false;
+    if (fed->is_probe)
+        return true;
     if (is_secure)
         nn_running_from_units(fed->config.run.model, fed->weights, sum->values);
     if (!nn_optim_try(&fed->config.run.optim, fed->config.run.model, &update)) {
@@ -259,6 +312,16 @@ static bool apply_update(struct federation *fed, struct federated_result *sum)
     nn_weights_hash(fed->weights, fed->parameters, fed->outcome.hash);
     hash_resumed_run(fed, fed->life.step + 1);
     return true;
+}
+
+/* Turns the sum of a training task into the body of FED_WEIGHTS for the sites that are in it. */
+static void prepare_reply(const struct federation *fed, struct federated_result *sum)
+{
+    float *gradient = sum->values + fed->parameters;
+
+    memcpy(sum->values, fed->weights, fed->parameters * sizeof(float));
+    for (size_t i = 0; i < fed->parameters; i++)
+        gradient[i] /= (float)sum->counters[COUNTER_SAMPLES];
 }
 
 static void finish_sum(struct federation *fed)
@@ -273,8 +336,10 @@ static void finish_sum(struct federation *fed)
         fed->outcome.err = SECAGG_EMESSAGE;
     if (fed->outcome.err < 0)
         return;
-    if (fed->task == TASK_TRAIN)
+    if (fed->task == TASK_TRAIN) {
         fed->outcome.diverged = !apply_update(fed, sum);
+        prepare_reply(fed, sum);
+    }
     federated_get_sums(fed->task, sum->values, round_sum_count(fed, fed->task), fed->sums);
     if (fed->task == TASK_HISTOGRAMS)
         fed->outcome.has_fitted =
@@ -309,7 +374,7 @@ static void release_cohort(struct federation *fed, bool counts)
             !participant->has_input && (participant->is_late || participant->is_awaited);
         if (participant->has_input) {
             fed->roster.rows[fed->roster.nodes[member->idx].row].leaves +=
-                counts && fed->task == TASK_TRAIN;
+                counts && fed->task == TASK_TRAIN && !fed->is_probe;
             continue;
         }
         sites_cancel(&fed->sites, member);
@@ -317,7 +382,7 @@ static void release_cohort(struct federation *fed, bool counts)
             (counts || members->now >= aggregation->until_ns))
             actions_event(members->out, EVENT_STRAGGLER,
                           "node=%s round=%" PRIu32 " task=%s reason=deadline", member->name,
-                          round_of(fed) + 1, task_names[fed->task]);
+                          round_of(fed) + 1, task_name(fed));
     }
     fed->roster.exchange_bytes += aggregation->bytes;
     fed->roster.bytes_sent += aggregation->bytes;
@@ -332,7 +397,7 @@ static void abort_task(struct federation *fed, const char *reason)
     actions_event(fed->life.members.out, EVENT_WARNING,
                   "aborted=%s round=%" PRIu32 " answers=%" PRIu32 " needed=%" PRIu32
                   " reason=\"%s\"",
-                  task_names[fed->task], round_of(fed) + 1, aggregation->answers,
+                  task_name(fed), round_of(fed) + 1, aggregation->answers,
                   aggregation->config.params.threshold, reason);
     /* Late shares could still open this sum, so the next one must not hold the same updates. */
     fed->reshuffles += fed->task == TASK_TRAIN && aggregation->began_unmasking;
@@ -367,18 +432,31 @@ static struct record begin_record(struct federation *fed, enum record_kind kind)
     return record;
 }
 
-static void on_trained(struct federation *fed)
+/* A site that was alone in the sum has nothing to correct. */
+static void send_corrections(struct federation *fed)
+{
+    const struct aggregation *aggregation = &fed->aggregation;
+    const size_t len = aggregation->config.params.value_count * sizeof(float);
+    struct members *members = &fed->life.members;
+
+    for (uint32_t i = 0; i < aggregation->config.params.client_count; i++) {
+        const struct member *member = members_ready_by_id(members, aggregation->cohort[i].id);
+
+        if (!member || !aggregation->cohort[i].has_input || aggregation->inputs == 1)
+            continue;
+        pieces_send(members->out,
+                    member_send(members, member, (struct message){.kind = MSG_FED_WEIGHTS}),
+                    aggregation->sum->values, len);
+        fed->sites.entries[member->idx].weights_step = fed->life.step;
+        fed->sites.entries[member->idx].correction = fed->plan.only_measures ? 0 : fed->tasks;
+        fed->roster.exchange_bytes += len;
+    }
+}
+
+static void finish_round(struct federation *fed)
 {
     struct record record = begin_record(fed, RECORD_STEP);
 
-    if (fed->outcome.diverged) {
-        fed->end_code = EXIT_NUMERIC;
-        text_format(fed->end_text, sizeof fed->end_text,
-                    "round %" PRIu32 ": a node's loss or the weights are not finite: lower "
-                    "train.optimizer.lr or check the data",
-                    record.epoch + 1);
-        return;
-    }
     if (fed->aggregation.clipped > 0) {
         actions_event(fed->life.members.out, EVENT_WARNING,
                       "clipped=%" PRIu64 " round=%" PRIu32
@@ -388,6 +466,26 @@ static void on_trained(struct federation *fed)
     memcpy(record.hash, fed->outcome.hash, sizeof record.hash);
     lifecycle_record(&fed->life, record);
     fed->must_evaluate = round_is_evaluated(fed, ++fed->life.step);
+}
+
+static void on_trained(struct federation *fed)
+{
+    if (fed->outcome.diverged) {
+        fed->end_code = EXIT_NUMERIC;
+        text_format(fed->end_text, sizeof fed->end_text,
+                    "round %" PRIu32 ": a node's loss or the weights are not finite: lower "
+                    "train.optimizer.lr or check the data",
+                    round_of(fed) + 1);
+        return;
+    }
+    /* Also a site that has missed this probe, so that it cannot hold up the run. */
+    for (uint32_t i = 0; fed->plan.only_measures && i < fed->life.members.end; i++)
+        fed->sites.entries[i].was_measured = true;
+    fed->has_probed = fed->is_probe;
+    if (!fed->is_probe)
+        finish_round(fed);
+    if (fed->life.step < fed->config.run.schedule.epochs)
+        send_corrections(fed);
 }
 
 static void on_evaluated(struct federation *fed)
@@ -446,7 +544,7 @@ static void on_summed(struct federation *fed)
     release_cohort(fed, true);
     actions_event(fed->life.members.out, EVENT_AGGREGATED,
                   "task=%s round=%" PRIu32 " nodes=%" PRIu32 " of=%" PRIu32 " samples=%" PRIu64,
-                  task_names[fed->task], round_of(fed) + 1, aggregation->inputs,
+                  task_name(fed), round_of(fed) + 1, aggregation->inputs,
                   aggregation->config.params.client_count,
                   aggregation->sum->counters[COUNTER_SAMPLES]);
     switch (fed->task) {

@@ -29,6 +29,10 @@ struct federation {
 
     enum federated_task task;
     uint64_t tasks; /* started */
+    /* A round without corrections would undo what only some sites have learned.  If a site has
+     * none, the round therefore begins with a probe: a training task that leaves the weights. */
+    bool is_probe, has_probed;
+    struct federated_plan plan; /* of the last training task; keeps_correction varies by site */
     struct aggregation aggregation;
     struct {     /* written by the compute thread */
         int err; /* enum secagg_err */

@@ -298,6 +298,24 @@ void sites_label(const struct sites *sites, struct member *const *cohort, uint32
     }
 }
 
+bool sites_align_corrections(struct sites *sites, struct member *const *cohort, uint32_t count)
+{
+    bool are_corrected = true;
+
+    for (uint32_t i = 0; i < count; i++) {
+        struct site_entry *entry = &sites->entries[cohort[i]->idx];
+
+        for (uint32_t k = 0; k < count; k++) {
+            const struct site_entry *other = &sites->entries[cohort[k]->idx];
+
+            if (share_group(entry, other) && other->correction != entry->correction)
+                entry->correction = 0;
+        }
+        are_corrected = are_corrected && entry->correction != 0;
+    }
+    return are_corrected;
+}
+
 void sites_cancel(struct sites *sites, const struct member *member)
 {
     sites->entries[member->idx].is_cancelling = true;

@@ -20,6 +20,8 @@ struct site_entry {
     uint32_t samples;
     bool has_test, has_schema;
     uint64_t weights_step; /* of the weights that it holds; UINT64_MAX: none */
+    uint64_t correction;   /* the task that its correction comes from; 0: it has none */
+    bool was_measured;     /* it was there when the statistics of batch_norm were summed */
     bool is_cancelling;    /* it gets no task until it has sent FED_IDLE */
     uint64_t cancelled_ns;
 };
@@ -59,6 +61,11 @@ uint32_t sites_choose(struct sites *sites, const struct cohort_rule *rule,
 /* Labels each node of a secure sum with the place of the first node of its group. */
 void sites_label(const struct sites *sites, struct member *const *cohort, uint32_t count,
                  uint8_t labels[SECAGG_CLIENTS_MAX]);
+
+/* A group's corrections count only together.  If one site lost its own, the change of the sum
+ * would reveal that site's gradient, so this takes them from the whole group.  Returns whether all
+ * of the cohort still have one. */
+bool sites_align_corrections(struct sites *sites, struct member *const *cohort, uint32_t count);
 
 void sites_cancel(struct sites *sites, const struct member *member);
 

@@ -5,6 +5,7 @@
 #include <nn/internal/log_factor.h>
 #include <nn/internal/schema_settings.h>
 #include <nn/tuning.h>
+#include <node/federated/norm_shift.h>
 #include <train/input_scale.h>
 #include <train/loading.h>
 #include <train/reachability.h>
@@ -346,7 +347,6 @@ static int plan_rounds(struct learner *learner)
                           .workers = 1};
     suit_batch_norm(learner);
     schedule->sync_every = (uint32_t)schedule_epoch_batches(schedule);
-    welcome->optim.rate_every *= (uint64_t)schedule->sync_every * learner->settings.local_epochs;
     if (engine_check(engine, &error) < 0)
         return refuse(learner, "%s", error.text);
     learner->ready = (struct body_ready){.fingerprint = engine->fingerprint,
@@ -372,10 +372,12 @@ static struct replica_config replica_config_of(const struct learner *learner)
     const struct engine *engine = &learner->engine;
     struct replica_config config = {.purpose = REPLICA_ONLY_TRAINS_ROUNDS,
                                     .leaves = engine_leaves_config(engine),
-                                    .is_proximal = learner->settings.proximal > 0,
                                     .device = engine->config->device_choice,
                                     .is_stopping = engine->config->is_stopping};
 
+    /* local_round takes the steps, so the replica only computes the gradients of batches. */
+    config.leaves.schedule.batch = schedule_gradient_max(&engine->schedule);
+    config.leaves.schedule.workers = 0;
     config.leaves.normalize.scale =
         loading_scale(engine->welcome.scale, nn_dataset_element(engine->train));
     return config;
@@ -466,12 +468,17 @@ int learner_read(struct learner *learner)
     return 0;
 }
 
+static int fail_training_memory(struct learner *learner)
+{
+    return refuse(learner, "not enough memory to train %zu parameters", learner->engine.parameters);
+}
+
 static int open_replica(struct learner *learner, const struct replica_config *config)
 {
     struct engine *engine = &learner->engine;
 
     if (replica_open(&engine->replica, config, &learner->error) < 0)
-        return refuse(learner, "not enough memory to train %zu parameters", engine->parameters);
+        return fail_training_memory(learner);
     learner->refusal = (struct nn_error){.text = "the node cannot use its device; see its log"};
     return replica_open_device(engine->replica, &learner->error);
 }
@@ -494,6 +501,7 @@ int learner_check_device(struct learner *learner)
 
 void learner_close(struct learner *learner)
 {
+    local_round_close(&learner->local);
     engine_close(&learner->engine);
     nn_data_free(&learner->train);
     nn_data_free(&learner->test);
@@ -507,7 +515,7 @@ void learner_close(struct learner *learner)
 
 size_t learner_value_count(const struct learner *learner, enum federated_task task)
 {
-    return task == TASK_TRAIN ? learner->engine.parameters
+    return task == TASK_TRAIN ? 2 * learner->engine.parameters
                               : sum_count(learner, task) * federated_digits_each(task);
 }
 
@@ -600,7 +608,11 @@ static int open_rounds(struct learner *learner)
     config.was_device_proved = true; /* by learner_check_device */
     if (!nn_normalize_ok(&config.leaves.normalize))
         return refuse(learner, "data.normalize gives values that are not finite");
-    return open_replica(learner, &config);
+    const int err = open_replica(learner, &config);
+
+    if (err == 0 && local_round_open(&learner->local, learner->engine.replica) < 0)
+        return fail_training_memory(learner);
+    return err;
 }
 
 int learner_preprocess(struct learner *learner, const char *schema, size_t len)
@@ -621,25 +633,57 @@ int learner_preprocess(struct learner *learner, const char *schema, size_t len)
     return err < 0 ? err : open_rounds(learner);
 }
 
-void learner_train(struct learner *learner, const struct message *task,
-                   const atomic_bool *cancelled)
+/* Those of the round's largest site.  No site's own choice of drop_last may change them. */
+static uint64_t round_steps(const struct learner *learner, const struct federated_plan *plan)
 {
-    const uint32_t epochs = learner->settings.local_epochs;
-    const struct rounds_work work = {.weights = learner->weights,
-                                     .round = (uint64_t)task->fed_task.round * epochs,
-                                     .span = {0, 1},
-                                     .extra_rounds = epochs - 1,
-                                     .epoch_offset = (uint32_t)task->fed_task.reshuffles *
-                                                     learner->engine.schedule.epochs,
-                                     .proximal = learner->settings.proximal,
-                                     .cancelled = cancelled};
+    const struct body_welcome *welcome = &learner->engine.welcome;
+    const struct schedule largest = {.samples = plan->samples_max,
+                                     .batch = welcome->batch,
+                                     .drop_last =
+                                         welcome->drop_last && plan->samples_max >= welcome->batch};
+
+    return schedule_epoch_batches(&largest) * learner->settings.local_epochs;
+}
+
+int learner_train(struct learner *learner, const struct message *task,
+                  const struct federated_plan *plan, const atomic_bool *cancelled)
+{
+    const struct local_round_work work = {.weights = learner->weights,
+                                          .pass = schedule_work(&learner->engine.schedule, 0, 0),
+                                          .passes = learner->settings.local_epochs,
+                                          .steps = round_steps(learner, plan),
+                                          .round = task->fed_task.round,
+                                          .rounds = learner->engine.welcome.epochs,
+                                          .reshuffles = task->fed_task.reshuffles,
+                                          .proximal = learner->settings.proximal,
+                                          .plan = *plan,
+                                          .cancelled = cancelled};
+    float *values = learner->result->values;
     struct leaves_sum sum;
 
-    replica_sum_rounds(learner->engine.replica, &work, learner->result->values, &sum);
+    if (learner->has_norm_shift)
+        return refuse(learner, "the node's samples differ too much from the other sites' for "
+                               "batch_norm, which would lose accuracy; use layer_norm in "
+                               "model.layers");
+    const int err = plan->only_measures ? norm_shift_measure(&learner->local, &work, values, &sum)
+                                        : local_round_train(&learner->local, &work, values, &sum);
+
+    if (err < 0)
+        return fail_training_memory(learner);
     if (!sum.finite)
-        memset(learner->result->values, 0, learner->engine.parameters * sizeof(float));
+        memset(values, 0, learner_value_count(learner, TASK_TRAIN) * sizeof *values);
     set_counters(learner, &(struct leaves_sum){.loss = sum.finite ? sum.loss : (double)NAN,
                                                .samples = sum.samples});
+    return 0;
+}
+
+void learner_take_mean(struct learner *learner, const struct federated_plan *plan,
+                       const float *mean)
+{
+    if (plan->only_measures)
+        learner->has_norm_shift = norm_shift_is_large(&learner->local, plan, mean);
+    else
+        local_round_correct(&learner->local, mean);
 }
 
 void learner_evaluate(struct learner *learner)

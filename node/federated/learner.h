@@ -11,6 +11,7 @@
 #include <cluster/runtime/pieces.h>
 #include <nn/data.h>
 #include <node/federated/ledger.h>
+#include <node/federated/local_round.h>
 #include <node/train/engine.h>
 
 struct learner {
@@ -32,6 +33,8 @@ struct learner {
     struct nn_result *leaf_results;
     double *sums;
     float *weights;
+    struct local_round local; /* opened by learner_preprocess */
+    bool has_norm_shift;      /* it declines to train */
 
     struct body_ready ready;
     struct federated_result *result;
@@ -74,8 +77,13 @@ int learner_count(struct learner *learner, const char *schema, size_t len);
 /* Imputes and standardizes with the statistics of all nodes.  Once, before the other tasks. */
 int learner_preprocess(struct learner *learner, const char *schema, size_t len);
 
-void learner_train(struct learner *learner, const struct message *task,
-                   const atomic_bool *cancelled);
+int learner_train(struct learner *learner, const struct message *task,
+                  const struct federated_plan *plan, const atomic_bool *cancelled);
+
+/* Takes the second half of the sum of that task, divided by the samples. */
+void learner_take_mean(struct learner *learner, const struct federated_plan *plan,
+                       const float *mean);
+
 void learner_evaluate(struct learner *learner);
 int learner_calibrate(struct learner *learner);
 

@@ -28,6 +28,7 @@ struct site {
     struct constants constants;
     bool has_weights;
     struct message task;
+    struct federated_plan plan;      /* of the last training task */
     char group[FEDERATED_GROUP_MAX]; /* in which the task is summed; "": none */
     atomic_bool cancelled;
     struct secagg_client *client; /* NULL: the task's sum is plain */
@@ -170,9 +171,8 @@ static int run_with_weights(struct site *site)
     if (type == TASK_CALIBRATE)
         return learner_calibrate(learner);
     if (type == TASK_TRAIN)
-        learner_train(learner, &site->task, &site->cancelled);
-    else
-        learner_evaluate(learner);
+        return learner_train(learner, &site->task, &site->plan, &site->cancelled);
+    learner_evaluate(learner);
     return 0;
 }
 
@@ -320,13 +320,13 @@ static bool can_compute(const struct site *site, const struct message *task)
             (task->fed_task.type == TASK_CALIBRATE && has_log_targets));
 }
 
-static const char *open_client(struct site *site, const struct input *input)
+static const char *open_client(struct site *site, const uint8_t *body, size_t len)
 {
     struct secagg_client_config config = {.value_count = value_count(site),
                                           .threshold_min = site->learner.settings.threshold};
     struct federated_cohort cohort;
 
-    if (!federated_cohort_decode(&cohort, input->body, input->body_len))
+    if (!federated_cohort_decode(&cohort, body, len))
         return bad_request;
     secagg_next_seed(site->config->offers->seed, config.seed);
     const int err = secagg_client_open(&site->client, &config);
@@ -343,12 +343,21 @@ static const char *on_task(struct site *site, const struct input *input)
 {
     const struct message *task = &input->head;
     const struct learner *learner = &site->learner;
+    const uint8_t *body = input->body;
+    size_t len = input->body_len;
 
     if (!can_compute(site, task))
         return bad_request;
+    if (task->fed_task.type == TASK_TRAIN) {
+        if (!federated_plan_decode(&site->plan, body, len) ||
+            site->plan.samples_max < learner->ready.samples)
+            return bad_request;
+        body += FEDERATED_PLAN_LEN;
+        len -= FEDERATED_PLAN_LEN;
+    }
     end_task(site);
     site->task = *task;
-    const char *problem = learner->settings.threshold > 0 ? open_client(site, input) : NULL;
+    const char *problem = learner->settings.threshold > 0 ? open_client(site, body, len) : NULL;
 
     if (problem)
         return problem;
@@ -356,7 +365,7 @@ static const char *on_task(struct site *site, const struct input *input)
     site->job = (struct job){.run = run_task, .kind = JOB_MEASURE};
     if (task->fed_task.type == TASK_TRAIN) {
         site->job.kind = JOB_GRADIENT;
-        site->job.samples = (double)learner->ready.samples * learner->settings.local_epochs;
+        site->job.samples = (double)site->plan.samples_max * learner->settings.local_epochs;
     } else if (task->fed_task.type == TASK_EVALUATE) {
         site->job.kind = JOB_EVALUATE;
         site->job.samples = (double)learner->engine.welcome.test.count;
@@ -386,27 +395,41 @@ static const char *on_secure(struct site *site, const struct input *input)
     return NULL;
 }
 
+/* After a round that the site has trained, the mean gradient of all sites follows the weights. */
+static const char *take_weights(struct site *site)
+{
+    struct learner *learner = &site->learner;
+    const size_t count = learner->engine.parameters;
+    const float *values = site->incoming.bytes;
+
+    if (site->incoming.len == 2 * count * sizeof *values && learner->engine.replica)
+        learner_take_mean(learner, &site->plan, values + count);
+    else if (site->incoming.len != count * sizeof *values)
+        return bad_request;
+    memcpy(learner->weights, values, count * sizeof *values);
+    site->has_weights = true;
+    pieces_close(&site->incoming);
+    return NULL;
+}
+
 static const char *on_piece(struct site *site, const struct input *input)
 {
     const bool is_schema = input->head.kind == MSG_FED_SCHEMA;
-    const size_t weights_len = site->learner.engine.parameters * sizeof(float);
+    const size_t weights_len_max = 2 * site->learner.engine.parameters * sizeof(float);
     const enum pieces_status status =
-        pieces_add(&site->incoming, input, is_schema ? FEDERATED_SCHEMA_MAX : weights_len);
+        pieces_add(&site->incoming, input, is_schema ? FEDERATED_SCHEMA_MAX : weights_len_max);
 
     if (status == PIECES_NO_MEMORY)
         return "not enough memory for the coordinator's message";
-    if (status == PIECES_MALFORMED ||
-        (is_schema ? site->learner.engine.replica != NULL : site->incoming.len != weights_len))
+    if (status == PIECES_MALFORMED || (is_schema && site->learner.engine.replica))
         return bad_request;
-    if (status == PIECES_COMPLETE && is_schema) {
-        pieces_close(&site->schema);
-        site->schema = site->incoming;
-        site->incoming = (struct pieces){.bytes = NULL};
-    } else if (status == PIECES_COMPLETE) {
-        memcpy(site->learner.weights, site->incoming.bytes, weights_len);
-        site->has_weights = true;
-        pieces_close(&site->incoming);
-    }
+    if (status != PIECES_COMPLETE)
+        return NULL;
+    if (!is_schema)
+        return take_weights(site);
+    pieces_close(&site->schema);
+    site->schema = site->incoming;
+    site->incoming = (struct pieces){.bytes = NULL};
     return NULL;
 }
 

@@ -41,6 +41,14 @@ def differs_by_rounding(where: str, old: object, new: object) -> bool:
     return False
 
 
+def differs_by_corrections(where: str, old: object, new: object) -> bool:
+    """Up to release 0.9.0, federated sites did not correct their gradients.  The test loss may only have fallen."""
+    are_numbers = isinstance(old, float) and isinstance(new, float)
+    if are_numbers and re.fullmatch(r"federated\.\w+\.(test_loss|loss_sum)", where):
+        return new <= old if where.endswith("test_loss") else math.isclose(old, new, rel_tol=0.05)
+    return re.fullmatch(r"federated\.\w+\.(weights_xxh3|hashes\[\d+\])", where) is not None
+
+
 def differences(where, old, new):
     """Objects may gain keys, and parameters a default; everything else must be equal."""
     if isinstance(old, dict) and isinstance(new, dict):
@@ -50,7 +58,7 @@ def differences(where, old, new):
         for index, item in enumerate(old):
             yield from differences(f"{where}[{index}]", item, new[index])
     elif old != new and not gained_default(where, old, new) and not changed_default(where, new):
-        if not differs_by_rounding(where, old, new):
+        if not differs_by_rounding(where, old, new) and not differs_by_corrections(where, old, new):
             yield f"{where}: got {new!r}, the release gave {old!r}"
 
 

@@ -110,16 +110,18 @@ def fedprox_equals_numpy():
     xs = [rng.normal(50 * i, 40, (count, 3)).astype("f4") for i, count in enumerate((10, 25, 60))]
     ys = [(x @ [1, -2, 3] + 1000).astype("f4") for x in xs]
     pooled_x, pooled_y = np.concatenate(xs).astype("f8"), np.concatenate(ys).astype("f8")
-    expected = np.zeros(4)
+    expected, corrections, counts = np.zeros(4), np.zeros((3, 4)), [len(x) for x in xs]
     for _ in range(3):
-        ends = []
-        for x, y in zip(xs, ys, strict=True):
+        ends, means = [], np.zeros((3, 4))
+        for x, y, correction, mean in zip(xs, ys, corrections, means, strict=True):
             inputs, w = np.c_[(x - pooled_x.mean(0)) / pooled_x.std(0), np.ones(len(x))], expected.copy()
             for _ in range(4):
-                errors = inputs @ w - (y - pooled_y.mean()) / pooled_y.std()
-                w -= 0.05 * (2 * inputs.T @ errors / len(x) + 3 * (w - expected))
+                gradient = 2 * inputs.T @ (inputs @ w - (y - pooled_y.mean()) / pooled_y.std()) / len(x)
+                mean += gradient / 4
+                w -= 0.05 * (gradient + correction + 3 * (w - expected))
             ends.append(w)
-        expected = np.average(ends, axis=0, weights=[len(x) for x in xs])
+        expected = np.average(ends, axis=0, weights=counts)
+        corrections = np.average(means, axis=0, weights=counts) - means
     with Place(train=1, test=1, epochs=3, optimizer={"lr": 0.05}) as place:
         for i, (x, y) in enumerate(zip(xs, ys, strict=True)):
             np.savez(place.path / f"{i}.npz", x=x, y=y)
@@ -540,11 +542,12 @@ def refusals():
 
 
 def stop_and_resume():
+    """One site trains in each round, so there are no corrections to lose.  federated_oracles.py resumes with those."""
     with Place(train=1, test=1, epochs=20, outer={"momentum": 0.5}) as place:
-        configure(place, data={"validation": 0.2, "standardize": True}, federated={"fraction": 0.67})
+        configure(place, data={"validation": 0.2, "standardize": True}, federated={"fraction": 0.34})
         offers = shards(place, 3)
         federate(place, "whole", offers)
-        check(len({step["samples"] for step in place.steps("whole")}) == 3, "not every pair was chosen")
+        check(len({step["samples"] for step in place.steps("whole")}) == 3, "not every site was chosen")
         run, port = listen(place, "parts", 3, paced=True)
         nodes = join(place, port, offers)
         steps_done(place, "parts", 3)

@@ -3,6 +3,8 @@
 """federated_oracles.py PROPERTY FIRST_SEED COUNT: generated federated runs, with the default protection.
 
 pooled     A run prepares its data and predicts as the same run on the pooled data does.
+drift      It also predicts as well if the sites have different classes or units, and after resume.
+norms      With batch_norm, such sites decline.  They can use layer_norm, and sites that are alike can use either.
 sums       No two sums that a site enters differ by one site or by a few rows.
 converted  Nor do they if values were converted meanwhile.
 copies     Copies of a row do not count as further rows.
@@ -176,9 +178,136 @@ def pooled_case(seed):
         for process in (*(start_site(place, port, i, f"{i}{suffix}") for i in range(SITES)), run):
             finish(process)
         compare_schemas(saved_schema(place, "pooled"), saved_schema(place, "sites"), form == "robust")
-        if are_alike:  # averaging costs accuracy otherwise, whatever the preparation
-            predictions = (predict(place, name, f"new{suffix}") for name in ("pooled", "sites"))
-            compare_predictions(target, *predictions, y[1800:])
+        predictions = (predict(place, name, f"new{suffix}") for name in ("pooled", "sites"))
+        compare_predictions(target, *predictions, y[1800:])
+
+
+# ---------- sites whose data differ ----------
+
+OPTIMIZERS = (
+    {},
+    {"name": "adam"},
+    {"name": "momentum", "lr": 0.03},
+    {"name": "adamw", "lr": 0.005, "weight_decay": 0.1, "schedule": "cosine"},
+    {"name": "rmsprop"},
+)
+
+
+def rare_class(rng, site, count):
+    y = (rng.random(count) < (0.3 if site == 0 else 0)).astype(int)
+    return rng.normal(size=(count, 4)) + 3 * np.outer(y, [1, -1, 1, 0]), y
+
+
+def skewed_labels(rng, site, count):
+    y = np.where(rng.random(count) < 0.9, site % 3, rng.integers(0, 3, count))
+    return rng.normal(size=(count, 4)) + 3 * np.eye(4)[y], y
+
+
+def other_units(rng, site, count):
+    x = rng.normal(size=(count, 4))
+    y = (x[:, 0] + x[:, 1] / 2 > 0).astype(int)
+    x[:, 0] = (5 + x[:, 0]) * (2.54 if site == 1 else 1)
+    return x, y
+
+
+def same_everywhere(rng, site, count):
+    x = rng.normal(size=(count, 4))
+    return x, (x[:, 0] * x[:, 1] + x[:, 2] / 3 > 0).astype(int)
+
+
+def write_sites(place, rng, draw, sizes):
+    """Returns the classes of new.npz, which holds new samples of all sites."""
+    parts = {str(site): [draw(rng, site, count)] for site, count in enumerate(sizes)}
+    parts["all"] = [part for (part,) in parts.values()]
+    parts["new"] = [draw(rng, site, 2 * count) for site, count in enumerate(sizes)]
+    for name, sets in parts.items():
+        x, y = (np.concatenate(arrays) for arrays in zip(*sets, strict=True))
+        np.savez(place.path / f"{name}.npz", x=x.astype("f4"), y=y)
+    return y
+
+
+def balanced_accuracy(place, run, truth):
+    predicted = predict(place, run, "new.npz")
+    return np.mean([np.mean(predicted[truth == label] == label) for label in np.unique(truth)])
+
+
+def train_pooled(place, layers, optimizer, sizes, epochs):
+    """Leaves the configuration of the federated run that takes as many steps."""
+    model = {"input": [4], "layers": [{"dense": 32}, *layers, {"dense": 3}], "loss": "cross_entropy"}
+    train = {"epochs": epochs, "batch": 32, "optimizer": optimizer}
+    data = {"standardize": True, "train": {"images": "all.npz", "labels": "all.npz"}}
+    place.config = {"model": model, "data": data, "train": train}
+    place.write()
+    place.train("pooled", "--standalone", 0, "--threads", 1)
+    del data["train"]
+    train |= {"strategy": "federated", "checkpoint_every": 0, "epochs": round(epochs * sum(sizes) / max(sizes))}
+    place.write()
+
+
+def start_sites(place, port, count):
+    return [start_site(place, port, i, f"{i}.npz") for i in range(count)]
+
+
+def federate(place, count, *words):
+    run, port = listen(place, "sites", count, *words)
+    for process in (*start_sites(place, port, count), run):
+        finish(process)
+    return port
+
+
+def compare_accuracies(place, truth):
+    pooled, federated = (balanced_accuracy(place, run, truth) for run in ("pooled", "sites"))
+    print(f"balanced accuracy {federated:.3f}, pooled {pooled:.3f}", flush=True)
+    check(federated > pooled - 0.03, "the federated run has lost accuracy")
+
+
+def repeat_last_round(place, port, count):
+    """As if the coordinator and the sites had been killed during it."""
+    for name in ("summary.json", "model.safetensors", "status.json"):
+        (place.path / "sites" / name).unlink()
+    run = place.coordinator("resume", "sites", "--listen", f"127.0.0.1:{port}")
+    wait_for(run, f"0/{count} nodes joined")
+    for process in (*start_sites(place, port, count), run):
+        finish(process)
+    check(place.events("sites").count("aggregated task=probe") == 1, place.events("sites"))
+
+
+def drift_case(seed):
+    rng = np.random.default_rng(seed)
+    draw = (rare_class, other_units, skewed_labels, same_everywhere)[seed % 4]
+    optimizer = OPTIMIZERS[(seed + 1) % len(OPTIMIZERS)]
+    sizes = [int(size) for size in rng.integers(200, 1000, rng.integers(SITES, 6))]
+    print(f"seed {seed}: {draw.__name__} at sites of {sizes} with {optimizer}", flush=True)
+    with Place(train=1, test=1) as place:
+        share_key(place)
+        truth = write_sites(place, rng, draw, sizes)
+        train_pooled(place, ["relu"], optimizer, sizes, 30 if draw is other_units else 15)
+        before_last = place.config["train"]["epochs"] - 1
+        port = federate(place, len(sizes), "--set", f"train.checkpoint_every={before_last}")
+        compare_accuracies(place, truth)
+        repeat_last_round(place, port, len(sizes))
+        compare_accuracies(place, truth)
+
+
+def norms_case(seed):
+    rng = np.random.default_rng(seed)
+    draw = (skewed_labels, same_everywhere, other_units)[seed % 3]
+    optimizer = OPTIMIZERS[seed % len(OPTIMIZERS)]
+    sizes = [int(size) for size in rng.integers(400, 800, SITES)]
+    print(f"seed {seed}: {draw.__name__} at sites of {sizes} with {optimizer}", flush=True)
+    with Place(train=1, test=1) as place:
+        share_key(place)
+        truth = write_sites(place, rng, draw, sizes)
+        train_pooled(place, ["batch_norm" if draw is same_everywhere else "layer_norm", "relu"], optimizer, sizes, 15)
+        federate(place, SITES)
+        compare_accuracies(place, truth)
+        if draw is not same_everywhere:
+            place.config["model"]["layers"][1] = "batch_norm"
+            place.write()
+            run, port = listen(place, "refused", SITES)
+            start_sites(place, port, SITES)
+            wait_for(run, "differ too much .* for batch_norm.*use layer_norm")
+            check("task=train" not in "".join(re.findall("aggregated .*", place.events("refused"))), "it has trained")
 
 
 # ---------- sums that differ by little ----------
@@ -356,5 +485,6 @@ def converted_case(seed):
 if __name__ == "__main__":
     first_seed, seeds = map(int, sys.argv[2:])
     cases = {"pooled": pooled_case, "sums": sums_case, "converted": converted_case, "copies": copies_case}
+    cases |= {"drift": drift_case, "norms": norms_case}
     for number in range(first_seed, first_seed + seeds):
         cases[sys.argv[1]](number)

@@ -4,13 +4,26 @@
 #include <cluster/secagg/fixed.h>
 
 #include <stdlib.h>
+#include <string.h>
 
-static void train_epoch(const struct federation_config *config, const struct nn_dataset *data,
-                        uint32_t epoch, const float *start, float *weights)
+enum { VALUES = 2 * STUDY_PARAMETERS };
+
+struct site_round {
+    const struct nn_dataset *data;
+    uint32_t attempt, steps;
+    const float *start, *correction;
+};
+
+/* `values` starts as zeros, and gets the change of the weights and then the mean gradient. */
+static void train_site(const struct federation_config *config, const struct site_round *site,
+                       float values[VALUES])
 {
     const float pull = (float)(config->settings.proximal * STUDY_BATCH);
-    _Alignas(64) float x[STUDY_INPUTS * STUDY_BATCH], grad[STUDY_PARAMETERS],
-        unused[STUDY_PARAMETERS];
+    const float share = (float)(1.0 / (site->steps * STUDY_BATCH));
+    const uint32_t samples = (uint32_t)nn_dataset_count(site->data);
+    const uint32_t passes = (site->steps * STUDY_BATCH + samples - 1) / samples;
+    _Alignas(64) float x[STUDY_INPUTS * STUDY_BATCH], weights[STUDY_PARAMETERS],
+        grad[STUDY_PARAMETERS], unused[STUDY_PARAMETERS];
     uint32_t labels[STUDY_BATCH];
     uint64_t ids[STUDY_BATCH];
     struct nn_scratch *scratch;
@@ -18,48 +31,45 @@ static void train_epoch(const struct federation_config *config, const struct nn_
 
     if (nn_scratch_open(&scratch, config->run.model, STUDY_BATCH) < 0)
         abort();
-    for (uint64_t at = 0; at < nn_dataset_count(data); at += STUDY_BATCH) {
+    memcpy(weights, site->start, sizeof weights);
+    for (uint32_t at = 0; at < site->steps * STUDY_BATCH; at += STUDY_BATCH) {
         for (size_t i = 0; i < STUDY_BATCH; i++)
-            ids[i] = nn_order(0, epoch, nn_dataset_count(data), at + i);
-        nn_dataset_gather(data, &(struct nn_normalize){1, 0, 1}, ids, STUDY_BATCH, x, labels);
+            ids[i] = nn_order(0, site->attempt * passes + at / samples, samples, at % samples + i);
+        nn_dataset_gather(site->data, &(struct nn_normalize){1, 0, 1}, ids, STUDY_BATCH, x, labels);
         nn_gradient(scratch, weights,
                     &(struct nn_batch){.x = x, .labels = labels, .count = STUDY_BATCH}, grad,
                     &result);
-        for (size_t i = 0; i < STUDY_PARAMETERS; i++)
-            grad[i] += pull * (weights[i] - start[i]);
+        for (size_t i = 0; i < STUDY_PARAMETERS; i++) {
+            values[STUDY_PARAMETERS + i] += share * grad[i];
+            grad[i] += STUDY_BATCH * site->correction[i] + pull * (weights[i] - site->start[i]);
+        }
         nn_optim_apply(&(struct nn_optim){.lr = study_lr}, config->run.model, 1, STUDY_BATCH,
                        weights, grad, unused);
     }
+    for (size_t i = 0; i < STUDY_PARAMETERS; i++)
+        values[i] = site->start[i] - weights[i];
     nn_scratch_free(scratch);
 }
 
-void oracle_train(struct oracle_state *state, const struct federation_config *config,
-                  struct oracle_round round)
+/* Returns the weight of the sum. */
+static uint64_t add_up(const struct federation_config *config, struct oracle_round round,
+                       const uint64_t weights[STUDY_SITES], float values[STUDY_SITES][VALUES],
+                       float sum[VALUES])
 {
-    const uint32_t epochs = config->settings.local_epochs;
-    const uint32_t first = (round.round + round.reshuffles * STUDY_ROUNDS) * epochs;
-    struct secagg_params params = {.value_count = STUDY_PARAMETERS, .clip = config->clip};
+    struct secagg_params params = {.value_count = VALUES, .clip = config->clip};
     struct secagg_totals totals = {.weight = 0};
-    struct nn_dataset *data[STUDY_SITES];
-    _Alignas(64) float sum[STUDY_PARAMETERS] = {0};
-    uint32_t fixed[STUDY_PARAMETERS] = {0}, word;
+    uint32_t fixed[VALUES] = {0}, word;
 
+    for (uint32_t site = 0; site < STUDY_SITES; site++)
+        params.weight_limit += (round.chosen >> site & 1) * weights[site];
     for (uint32_t site = 0; site < STUDY_SITES; site++) {
-        data[site] = study_samples(site, config->schema);
-        params.weight_limit += (round.chosen >> site & 1) * nn_dataset_count(data[site]) * epochs;
-    }
-    for (uint32_t site = 0; site < STUDY_SITES; site++) {
-        const uint64_t weight = nn_dataset_count(data[site]) * epochs;
-        struct oracle_state local = *state;
+        const uint64_t weight = weights[site];
 
-        for (uint32_t epoch = first; epoch < first + epochs; epoch++)
-            train_epoch(config, data[site], epoch, state->weights, local.weights);
-        nn_dataset_free(data[site]);
         if (!(round.answered >> site & 1))
             continue;
         totals.weight += weight;
-        for (size_t i = 0; i < STUDY_PARAMETERS; i++) {
-            const float weighted = (float)weight * (state->weights[i] - local.weights[i]);
+        for (size_t i = 0; i < VALUES; i++) {
+            const float weighted = (float)weight * values[site][i];
 
             fixed_encode(&params, weight, &(float){weighted / (float)weight}, 1, &word, &totals);
             fixed[i] += word;
@@ -68,9 +78,47 @@ void oracle_train(struct oracle_state *state, const struct federation_config *co
     }
     if (config->settings.threshold > 0) {
         fixed_mean(&params, totals.weight, fixed, sum);
-        for (size_t i = 0; i < STUDY_PARAMETERS; i++)
+        for (size_t i = 0; i < VALUES; i++)
             sum[i] *= (float)totals.weight;
     }
-    nn_optim_apply(&config->run.optim, config->run.model, round.round + 1, totals.weight,
-                   state->weights, sum, state->momentum);
+    return totals.weight;
+}
+
+void oracle_train(struct oracle_state *state, struct oracle_sites *sites,
+                  const struct federation_config *config, struct oracle_round round)
+{
+    static const float none[STUDY_PARAMETERS];
+    struct site_round work = {.attempt = round.round + round.reshuffles * STUDY_ROUNDS,
+                              .start = state->weights};
+    struct nn_dataset *data[STUDY_SITES];
+    uint64_t weights[STUDY_SITES];
+    _Alignas(64) float sum[VALUES] = {0};
+    float values[STUDY_SITES][VALUES] = {{0}};
+
+    for (uint32_t site = 0; site < STUDY_SITES; site++) {
+        data[site] = study_samples(site, config->schema);
+        weights[site] = nn_dataset_count(data[site]) * config->settings.local_epochs;
+        if (round.chosen >> site & 1 && weights[site] / STUDY_BATCH > work.steps)
+            work.steps = (uint32_t)(weights[site] / STUDY_BATCH);
+    }
+    for (uint32_t site = 0; site < STUDY_SITES; site++) {
+        work.data = data[site];
+        work.correction = round.corrected >> site & 1 ? sites->corrections[site] : none;
+        if (round.answered >> site & 1)
+            train_site(config, &work, values[site]);
+        nn_dataset_free(data[site]);
+    }
+    const uint64_t samples = add_up(config, round, weights, values, sum);
+    const bool are_several = __builtin_popcount(round.answered) > 1;
+
+    for (uint32_t site = 0; site < STUDY_SITES; site++) {
+        if (!are_several || !(round.answered >> site & 1))
+            continue;
+        for (size_t i = STUDY_PARAMETERS; i < VALUES; i++)
+            sites->corrections[site][i - STUDY_PARAMETERS] =
+                sum[i] / (float)samples - values[site][i];
+    }
+    if (!round.is_probe)
+        nn_optim_apply(&config->run.optim, config->run.model, round.round + 1, samples,
+                       state->weights, sum, state->momentum);
 }

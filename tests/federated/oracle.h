@@ -11,12 +11,18 @@ struct oracle_state {
     _Alignas(64) float momentum[STUDY_PARAMETERS];
 };
 
-struct oracle_round {
-    uint32_t round, reshuffles;
-    uint32_t chosen, answered; /* a bit for each site */
+/* What the sites keep between rounds, and no checkpoint holds. */
+struct oracle_sites {
+    float corrections[STUDY_SITES][STUDY_PARAMETERS];
 };
 
-void oracle_train(struct oracle_state *state, const struct federation_config *config,
-                  struct oracle_round round);
+struct oracle_round {
+    uint32_t round, reshuffles;
+    uint32_t chosen, answered, corrected; /* a bit for each site */
+    bool is_probe;
+};
+
+void oracle_train(struct oracle_state *state, struct oracle_sites *sites,
+                  const struct federation_config *config, struct oracle_round round);
 
 #endif

@@ -28,8 +28,9 @@ struct machine {
     enum mishap mishap;
     bool counts_unmasking; /* only those requests, because that stage is short */
     bool is_struck;
-    uint32_t task_id;  /* its member id when it was last sent a task */
-    bool has_returned; /* from an absence, since then */
+    uint32_t task_id;           /* its member id when it was last sent a task */
+    struct federated_plan plan; /* of its last training task */
+    bool has_returned;          /* from an absence, since then */
 };
 
 static struct world {
@@ -39,6 +40,7 @@ static struct world {
     struct federation_config config;
     struct federation *fed;
     struct oracle_state expected, saved;
+    struct oracle_sites sites;
     enum { FORGETS_NOTHING, SITES_FORGET, HUB_FORGETS, MEMORIES } memory; /* of the groups */
     char groups[4 * STUDY_SITES];                                         /* groups.txt */
     struct exposure exposure;
@@ -46,7 +48,7 @@ static struct world {
 
 static struct {
     uint32_t dropouts[SECAGG_DONE], aborted, late, stuck, resumed, waited, kept;
-    uint32_t withheld, left_out, grouped_sets, isolated;
+    uint32_t withheld, left_out, grouped_sets, isolated, probes, corrected;
 } seen;
 
 static void require(bool holds, const char *failure)
@@ -148,6 +150,10 @@ static void step(void *state, const struct input *input, uint64_t now_ns, struct
             continue;
         world.machines[to->name[1] - '0'].task_id = to->id;
         world.machines[to->name[1] - '0'].has_returned = false;
+        if (out->items[i].head.fed_task.type == TASK_TRAIN)
+            require(federated_plan_decode(&world.machines[to->name[1] - '0'].plan,
+                                          out->items[i].body, out->items[i].body_len),
+                    "a malformed plan");
     }
 }
 
@@ -159,11 +165,32 @@ static uint64_t deadline(const void *state)
                            : lifecycle_deadline(&world.fed->life);
 }
 
+static void check_corrections(const struct federation *fed, struct oracle_round round)
+{
+    const struct aggregation *aggregation = &fed->aggregation;
+    const uint32_t count = aggregation->config.params.client_count;
+
+    for (uint32_t i = 0; aggregation->config.is_secure && i < count; i++) {
+        const struct participant *first = &aggregation->cohort[aggregation->config.labels[i]];
+        const uint32_t both = site_bit(first) | site_bit(&aggregation->cohort[i]);
+
+        require((round.corrected & both) == both || !(round.corrected & both),
+                "only a part of a group has corrections");
+    }
+    require(round.is_probe || round.round == 0 || count == 1 || world.has_faults ||
+                round.corrected == round.chosen,
+            "a round without corrections");
+    seen.probes += round.is_probe;
+    seen.corrected += round.corrected != 0;
+}
+
 static void check_round(const struct federation *fed)
 {
     const struct aggregation *aggregation = &fed->aggregation;
     const struct lifecycle_config *life = &world.config.run.lifecycle;
-    struct oracle_round round = {.round = (uint32_t)fed->life.step, .reshuffles = fed->reshuffles};
+    struct oracle_round round = {.round = (uint32_t)fed->life.step,
+                                 .reshuffles = fed->reshuffles,
+                                 .is_probe = fed->is_probe};
 
     for (uint32_t i = 0; i < aggregation->config.params.client_count; i++) {
         for (uint32_t site = 0; site < STUDY_SITES; site++) {
@@ -171,6 +198,7 @@ static void check_round(const struct federation *fed)
                 world.machines[site].task_id == aggregation->cohort[i].id ? 1u << site : 0;
 
             round.chosen |= bit;
+            round.corrected |= world.machines[site].plan.keeps_correction ? bit : 0;
             round.answered |= aggregation->cohort[i].has_input ? bit : 0;
             seen.kept +=
                 aggregation->cohort[i].has_input && bit && world.machines[site].has_returned;
@@ -182,7 +210,8 @@ static void check_round(const struct federation *fed)
     require(world.has_faults || fed->sites.group_min > 1 ||
                 count == (uint32_t)fmax(life->min_nodes, ceil(world.config.fraction * life->nodes)),
             "the wrong share of the nodes");
-    oracle_train(&world.expected, &world.config, round);
+    check_corrections(fed, round);
+    oracle_train(&world.expected, &world.sites, &world.config, round);
     require(nn_hash64(fed->weights, sizeof world.expected.weights) ==
                 nn_hash64(world.expected.weights, sizeof world.expected.weights),
             "the weights differ from the oracle's");
@@ -470,6 +499,7 @@ int main(int argc, char **argv)
             seen.withheld, seen.left_out, seen.grouped_sets, seen.isolated);
     require(count < 150 || (seen.withheld && seen.left_out && seen.grouped_sets && seen.isolated),
             "the groups were never put to the test");
+    require(count < 150 || (seen.probes && seen.corrected), "no correction was made");
     require(count < 150 || (seen.dropouts[0] && seen.dropouts[1] && seen.dropouts[2] &&
                             seen.dropouts[3] && seen.aborted && seen.late && seen.stuck &&
                             seen.resumed && seen.waited && seen.kept),

@@ -59,13 +59,25 @@ static void perform(uint32_t from, const struct action *action)
     free(action->owned);
 }
 
+/* A valid plan may ask for a hundred million steps. */
+static bool takes_too_long(const struct pending *pending)
+{
+    enum { SAMPLES_MAX = 1024 };
+    const struct input *input = &pending->input;
+    struct federated_plan plan;
+
+    return input->head.kind == MSG_FED_TASK && input->head.fed_task.type == TASK_TRAIN &&
+           federated_plan_decode(&plan, pending->body, input->body_len) &&
+           plan.samples_max > SAMPLES_MAX;
+}
+
 static void deliver(struct pending *pending)
 {
     void *state =
         pending->to == HUB ? (void *)federation_lifecycle(run.fed) : run.workers[pending->to];
     struct actions actions = {.count = 0};
 
-    if (run.is_gone[pending->to])
+    if (run.is_gone[pending->to] || takes_too_long(pending))
         return;
     pending->input.body = pending->body;
     pending->input.head.body_len = (uint32_t)pending->input.body_len;

@@ -1,0 +1,138 @@
+/* SPDX-License-Identifier: MIT */
+#include <node/federated/local_round.h>
+
+#include <math.h>
+#include <string.h>
+
+static size_t parameter_count(const struct local_round *local)
+{
+    return nn_model_parameters(replica_settings(local->replica)->model);
+}
+
+static size_t state_floats(const struct local_round *local)
+{
+    return parameter_count(local) * nn_optim_vectors(&replica_settings(local->replica)->optim);
+}
+
+int local_round_open(struct local_round *local, struct replica *replica)
+{
+    local->replica = replica;
+    local->weights = nn_floats(parameter_count(local));
+    local->gradient = nn_floats(parameter_count(local));
+    local->state = nn_floats(state_floats(local) + 1);
+    local->mean_gradient = nn_floats(parameter_count(local));
+    local->correction = nn_floats(parameter_count(local));
+    const bool has_memory = local->weights && local->gradient && local->state &&
+                            local->mean_gradient && local->correction;
+
+    return has_memory ? 0 : NN_ENOMEM;
+}
+
+void local_round_close(struct local_round *local)
+{
+    nn_floats_free(local->weights);
+    nn_floats_free(local->gradient);
+    nn_floats_free(local->state);
+    nn_floats_free(local->mean_gradient);
+    nn_floats_free(local->correction);
+    *local = (struct local_round){.replica = NULL};
+}
+
+/* Adds a batch's gradient to the mean, and then gives it the correction and the proximal term of
+ * FedProx (Li et al. 2020).  Running statistics are not learned, so they are left out. */
+static void correct_gradient(struct local_round *local, const struct local_round_work *work,
+                             uint32_t samples)
+{
+    const struct nn_model *model = replica_settings(local->replica)->model;
+    const float share = (float)(1 / ((double)work->steps * samples));
+    const float count = (float)samples, pull = (float)(work->proximal * samples);
+    const float *start = work->weights, *weights = local->weights, *correction = local->correction;
+    float *restrict gradient = local->gradient, *restrict mean = local->mean_gradient;
+
+    for (uint32_t idx = 0; idx < nn_model_tensors(model); idx++) {
+        const struct nn_tensor tensor = nn_model_tensor(model, idx);
+
+        if (tensor.moving)
+            continue;
+        for (size_t i = tensor.offset; i < tensor.offset + tensor.count; i++) {
+            mean[i] += share * gradient[i];
+            gradient[i] += count * correction[i] + pull * (weights[i] - start[i]);
+        }
+    }
+}
+
+/* The optimizer of the round's step `idx`, with the rate of that place in the run. */
+static struct nn_optim optimizer_at(const struct local_round *local,
+                                    const struct local_round_work *work, uint64_t idx)
+{
+    struct nn_optim optim = replica_settings(local->replica)->optim;
+
+    optim.steps = work->rounds * work->steps;
+    optim.rate_every *= work->steps;
+    optim.lr = nn_optim_rate(&optim, work->round * work->steps + idx + 1);
+    optim.rate = NN_RATE_CONSTANT;
+    optim.warmup = 0;
+    return optim;
+}
+
+static int take_step(struct local_round *local, const struct local_round_work *work, uint64_t idx,
+                     struct leaves_sum *sum)
+{
+    const uint64_t pass = idx / work->pass.steps;
+    const uint64_t passes_begun = (work->steps + work->pass.steps - 1) / work->pass.steps;
+    /* Each pass of each attempt at a round shuffles as a different epoch. */
+    const uint64_t epoch = (work->reshuffles * work->rounds + work->round) * passes_begun + pass;
+    const struct leaves_work batch = {
+        .weights = local->weights,
+        .step = work->round * work->steps + idx,
+        .epoch = (uint32_t)epoch,
+        .batch = schedule_local(&work->pass, (uint32_t)(idx % work->pass.steps))};
+    const struct nn_optim optim = optimizer_at(local, work, idx);
+    const struct nn_update update = {.step = idx + 1,
+                                     .samples = batch.batch.count,
+                                     .weights = local->weights,
+                                     .grad_sum = local->gradient,
+                                     .state = local->state};
+    struct leaves_sum uncounted = {.finite = true};
+
+    if (replica_batch_gradient(local->replica, batch, local->gradient,
+                               pass < work->passes ? sum : &uncounted) < 0)
+        return NN_ENOMEM;
+    correct_gradient(local, work, batch.batch.count);
+    sum->finite = sum->finite && uncounted.finite && replica_update(local->replica, &optim, update);
+    return 0;
+}
+
+int local_round_train(struct local_round *local, const struct local_round_work *work, float *values,
+                      struct leaves_sum *sum)
+{
+    const size_t count = parameter_count(local);
+    const float most = (float)work->plan.gradient_max;
+
+    memcpy(local->weights, work->weights, count * sizeof(float));
+    memset(local->state, 0, state_floats(local) * sizeof(float));
+    memset(local->mean_gradient, 0, count * sizeof(float));
+    if (!work->plan.keeps_correction)
+        memset(local->correction, 0, count * sizeof(float));
+    *sum = (struct leaves_sum){.finite = true};
+    for (uint64_t idx = 0; idx < work->steps && sum->finite && !*work->cancelled; idx++) {
+        if (take_step(local, work, idx, sum) < 0)
+            return NN_ENOMEM;
+    }
+    for (size_t i = 0; i < count; i++) {
+        /* The corrections of all sites cancel only if each subtracts what it has sent. */
+        local->mean_gradient[i] = fminf(fmaxf(local->mean_gradient[i], -most), most);
+        values[i] = (float)sum->samples * (work->weights[i] - local->weights[i]);
+        values[count + i] = (float)sum->samples * local->mean_gradient[i];
+    }
+    sum->finite = sum->finite && nn_all_finite(values, 2 * count);
+    return 0;
+}
+
+void local_round_correct(struct local_round *local, const float *pooled_gradient)
+{
+    const size_t count = parameter_count(local);
+
+    for (size_t i = 0; i < count; i++)
+        local->correction[i] = pooled_gradient[i] - local->mean_gradient[i];
+}

@@ -1,0 +1,56 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NODE_FEDERATED_LOCAL_ROUND_H
+#define NODE_FEDERATED_LOCAL_ROUND_H
+
+/*
+ * The optimizer steps of one site in a round.
+ *
+ * DESIGN: On its own samples, a site drifts towards its own optimum, and the average of those is
+ * not the optimum of the pooled data.  Each step therefore adds a *correction* to the gradient: the
+ * mean gradient of all sites minus the site's own, both from the last round that it took part in
+ * (SCAFFOLD: Karimireddy et al., arXiv:1910.06378).
+ *
+ * The mean gradient is summed beside the change of the weights.  It cannot be derived from that
+ * change, because Adam takes steps of full size at a site that has nothing left to learn.
+ *
+ * All sites take as many steps as the largest, at the same rates.  Otherwise the two halves of a
+ * sum would weight the same gradients differently, and could be solved for one site.
+ */
+
+#include <cluster/proto/federated.h>
+#include <train/replica.h>
+
+/* Zeroed, it is closed.  All vectors but the state are (parameters). */
+struct local_round {
+    struct replica *replica; /* borrowed */
+    float *weights, *gradient;
+    float *state;         /* (optimizer vectors, parameters) */
+    float *mean_gradient; /* of the last round's steps, without their correction */
+    float *correction;
+};
+
+/* NN_ENOMEM.  Close it after a failure too. */
+int local_round_open(struct local_round *local, struct replica *replica);
+void local_round_close(struct local_round *local);
+
+struct local_round_work {
+    const float *weights;
+    struct schedule_work pass; /* the batches of one pass over the samples */
+    uint32_t passes;           /* whose samples and loss are counted */
+    uint64_t steps;            /* at least those of the counted passes; the same at all sites */
+    uint32_t round, rounds;
+    uint64_t reshuffles;
+    double proximal;
+    struct federated_plan plan;
+    const atomic_bool *cancelled; /* once it is set, the remaining steps are skipped */
+};
+
+/* `values` is (2, parameters): the starting minus the final weights, then the mean gradient, both
+ * times sum->samples.  The replica's optim.rate_every counts rounds.  NN_ENOMEM. */
+int local_round_train(struct local_round *local, const struct local_round_work *work, float *values,
+                      struct leaves_sum *sum);
+
+/* Takes the mean gradient of all sites in the round that this one has just trained. */
+void local_round_correct(struct local_round *local, const float *pooled_gradient);
+
+#endif
