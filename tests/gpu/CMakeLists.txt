@@ -17,6 +17,7 @@
 #   STAND_IN_CARDS=1, STAND_IN_MEMORY_MIB=4096, STAND_IN_PROCESSORS=4
 #   STAND_IN_SEED=0                 of the orders of launches, blocks and threads; read once
 #   STAND_IN_EAGER=1                queued work runs at once, instead of when the host waits
+#   STAND_IN_COUNTS=1               closing a card prints its launches and copies to stderr
 #   STAND_IN_MISMATCH=1             the driver cannot start, as its kernel module has another version
 #   STAND_IN_FAULTY_CARD=N          the following concern only this card, instead of all
 #   STAND_IN_CAPABILITY=75          it is too old

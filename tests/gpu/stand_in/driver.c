@@ -43,6 +43,7 @@ struct card {
     unsigned objects; /* that have not been destroyed */
     size_t total_len, used_len;
     long calls_left, launches_left, allocations_left; /* before a fault, or NEVER */
+    size_t launches, copies, copied_len;              /* that were queued */
     bool is_lost, is_eager;
     enum arithmetic arithmetic;
     LIST_HEAD(, allocation) allocations;
@@ -240,6 +241,10 @@ unsigned stand_in_context_release(int card)
         die("a context was released twice");
     if (--cards[card].references == 0 && cards[card].objects > 0)
         die("a device was closed with %u objects that were not released", cards[card].objects);
+    if (cards[card].references == 0 && setting("COUNTS", 0)) {
+        fprintf(stderr, "launches=%zu copies=%zu copied_bytes=%zu\n", cards[card].launches,
+                cards[card].copies, cards[card].copied_len);
+    }
     return end(CUDA_OK);
 }
 
@@ -385,6 +390,8 @@ static unsigned enqueue(struct card *card, cuda_stream handle, struct work work)
     *queued = work;
     STAILQ_INSERT_TAIL(&stream->queue, queued, link);
     stream->added++;
+    *(work.graph ? &card->launches : &card->copies) += 1;
+    card->copied_len += work.len;
     queued->thread = pthread_self();
     LIST_INSERT_HEAD(&card->queued, queued, card_link);
     if (card->is_eager)
