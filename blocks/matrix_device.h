@@ -43,8 +43,8 @@ void matrix_device_start(struct matrix_device *device);
 /* After matrix_device_takes: whether it would have been true, had the device not failed. */
 bool matrix_device_would_take(const struct matrix_device *device, const struct block *whole);
 
-/* For a node, which sees only tiles.  Under `auto`, it opens the device in the background once they
- * have added up to a long job. */
+/* For a service's node, which sees only tiles.  Under `auto`, it opens the device in the background
+ * once they have added up to a long job. */
 void matrix_device_note_tile(struct matrix_device *device, const struct block *tile);
 
 /* Whether --device names it, so that it takes every product and search. */

@@ -64,6 +64,7 @@ struct block {
     bool is_band;    /* MULTIPLY of one matrix: its slices are added in double, and rounded once */
     bool is_ordered; /* MULTIPLY: it has the arithmetic of nn/internal/ordered.h, as on a device */
     bool has_device; /* the process that planned the job computes it on a device; it is not sent */
+    bool suits_device; /* a machine with a device computes its tiles there; it is not sent either */
     enum block_type stored[2];        /* MULTIPLY and SEARCH */
     uint64_t batch, m, n, k;          /* C is (batch, m, n) */
     uint64_t model_len, sample_flops; /* INFER */

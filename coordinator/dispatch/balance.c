@@ -149,7 +149,9 @@ static double takeover_ns(const struct node_queue *node, const struct assignment
     const double left_ns = time_left_ns(node, operation);
     const double computing_ns = fmax(block_cost(&tile->block) / throughput_of(node, operation),
                                      forecast_block_ns(node, &tile->block));
-    if (left_ns > BACKLOG_TILES * computing_ns)
+    /* A device finishes many tiles between two calls, and must not run out of them. */
+    const double least_ns = speed_uses_device(&node->speed, &tile->block) ? GAIN_MIN_NS : 0;
+    if (left_ns > fmax(BACKLOG_TILES * computing_ns, least_ns))
         return (double)INFINITY;
     /* Its result would share the coordinator's link with all that are due. */
     const struct panel_network *network = node->supply.network;
@@ -246,7 +248,8 @@ void balance_move_tiles(struct scheduler *scheduler, struct operation *operation
             scheduler->alarms += 1.0 / nodes[slowest]->count;
         move(nodes[slowest], nodes[helper], assignment);
         moves++;
-        takeover_rates[helper] = 0;
+        if (!speed_uses_device(&nodes[helper]->speed, &operation->block))
+            takeover_rates[helper] = 0;
         left_ns[slowest] = known_time_left_ns(nodes[slowest], operation, scheduler->alarms);
         left_ns[helper] = known_time_left_ns(nodes[helper], operation, scheduler->alarms);
     }

@@ -103,6 +103,7 @@ static void start_running(struct dispatcher *d, struct operation *operation)
         return;
     }
     operation->state = OPERATION_RUNNING;
+    operation->running_since_ns = d->life.members.now;
     if (!operation->is_local && !operation->error) {
         disk_index_add(&d->scheduler.network.disks, operation);
         disk_index_ask(&d->scheduler.network.disks, operation);
@@ -258,18 +259,62 @@ static void plan(struct dispatcher *d, struct operation *operation)
     scheduler_plan(&d->scheduler, operation, local, remote);
 }
 
+static bool suits_device(const struct block *block)
+{
+    const struct dispatch_op *op = dispatch_op_of(block);
+
+    return op->suits_device && op->suits_device(block);
+}
+
 bool dispatcher_wants_devices(const struct operation *operation)
 {
-    return operation->may_become_ordered && operation->where != OPERATION_LOCAL &&
-           !operation_is_quick(operation) && !tile_group_is_thin(&operation->block);
+    return (operation->may_become_ordered || suits_device(&operation->block)) &&
+           operation->where != OPERATION_LOCAL && !operation_is_quick(operation) &&
+           !tile_group_is_thin(&operation->block);
 }
 
 static bool has_node_with_device(const struct dispatcher *d)
 {
     for (uint32_t i = 0; i < d->scheduler.end; i++)
-        if (queue_is_present(d->scheduler.nodes[i]) && d->scheduler.nodes[i]->speed.device.now > 0)
+        if (queue_is_present(d->scheduler.nodes[i]) &&
+            d->scheduler.nodes[i]->has_joined_with_device)
             return true;
     return false;
+}
+
+/* The submitter has chosen them without knowing the nodes.  It stores nothing about slices. */
+static void adapt_tiles(const struct dispatcher *d, struct operation *operation)
+{
+    const struct block *block = &operation->block;
+    const uint64_t tiles = tiling_count(block, operation->tiling);
+
+    if (block->is_ordered)
+        operation->tiling = plan_ordered(block, operation->tiling);
+    if (block->is_ordered || operation->may_get_larger_tiles)
+        operation->tiling = scheduler_tiles_for_devices(&d->scheduler, operation);
+    if (tiling_count(block, operation->tiling) != tiles)
+        operation->prepare = operation->prepare_for_devices;
+}
+
+static void choose_tiles(struct dispatcher *d, struct operation *operation)
+{
+    struct block *block = &operation->block;
+
+    if (operation->may_become_ordered && dispatcher_wants_devices(operation) &&
+        has_node_with_device(d)) {
+        block->is_ordered = true;
+        operation->prepare = operation->prepare_for_devices;
+    }
+    if (block->has_device)
+        speed_set_device(&d->scheduler.local, true);
+    block->suits_device = suits_device(block);
+    if (operation->tiling.batch == 0)
+        plan(d, operation);
+    else
+        adapt_tiles(d, operation);
+    /* A search may suit a device as a whole, and yet have too large a `top` for its tiles. */
+    const struct block tile = operation_typical_tile(operation).block;
+    block->suits_device = suits_device(&tile);
 }
 
 static void begin(struct dispatcher *d, struct operation *operation)
@@ -282,14 +327,7 @@ static void begin(struct dispatcher *d, struct operation *operation)
     if ((d->life.members.able > 0 || operation->local_tasks > 0) &&
         !panel_packing_sample(operation, &d->waiting[LOCAL_READ]))
         return;
-    if (dispatcher_wants_devices(operation) && has_node_with_device(d)) {
-        operation->block.is_ordered = true;
-        operation->prepare = operation->prepare_ordered;
-    }
-    if (operation->tiling.batch == 0)
-        plan(d, operation);
-    else if (operation->block.is_ordered)
-        operation->tiling = plan_ordered(&operation->block, operation->tiling);
+    choose_tiles(d, operation);
     operation->block.search.is_checked =
         dispatch_op_of(&operation->block)->nodes_check && d->config.check;
     d->status.begun_ns = d->life.members.now;
@@ -653,6 +691,17 @@ static void warn_of_kernel(struct dispatcher *d, const struct member *member, ui
                   member->name, d->config.welcome.kernel, slowdown);
 }
 
+/* The message can overtake the results of the lost device, whose times are not those of the CPU. */
+static bool on_device_changed(struct node_queue *node, bool has_device)
+{
+    if (has_device == node->speed.has_device)
+        return false;
+    speed_set_device(&node->speed, has_device);
+    if (!has_device)
+        node->first_timed_serial = node->serial;
+    return true;
+}
+
 static bool on_capacity(struct dispatcher *d, struct node_queue *node, const struct input *input)
 {
     const struct message_capacity *capacity = &input->head.capacity;
@@ -660,7 +709,9 @@ static bool on_capacity(struct dispatcher *d, struct node_queue *node, const str
     const struct rdt_addr loopback = rdt_addr_v4(127, 0, 0, 1, node->member->peer.port);
     const bool is_here = rdt_addr_equal(&node->member->peer, &loopback);
 
-    if (node->threads > 0 || capacity->threads == 0 || capacity->threads > THREADS_MAX ||
+    if (node->threads > 0)
+        return on_device_changed(node, capacity->has_device);
+    if (capacity->threads == 0 || capacity->threads > THREADS_MAX ||
         capacity->memory_bytes < d->config.welcome.needed ||
         (input->body_len != 0 && input->body_len != sizeof working_max))
         return false;
@@ -678,8 +729,8 @@ static bool on_capacity(struct dispatcher *d, struct node_queue *node, const str
         working_max < capacity->memory_bytes ? working_max : capacity->memory_bytes;
     queue_set_working_memory(node, node->usual_memory, node->usual_memory);
     node->speed = speed_from_probe(capacity->probe_ns);
-    if (capacity->has_device)
-        speed_add_device(&node->speed);
+    speed_set_device(&node->speed, capacity->has_device);
+    node->has_joined_with_device = capacity->has_device;
     node->shares_cpu = is_here;
     if (!is_here && d->scheduler.network.link.peak <= 0)
         d->scheduler.network.link.rate = (struct rate){ethernet_rate, ethernet_rate};
@@ -742,13 +793,16 @@ static void on_released(void *job, struct member *member)
 static void on_welcome(void *job, struct member *member, struct action *welcome)
 {
     const struct dispatcher *d = job;
+    struct block_welcome terms = d->config.welcome;
     uint8_t body[BLOCK_BODY_MAX];
 
     (void)member;
+    /* The tiles may have grown for a device. */
+    if (terms.needed > 0 && d->first && d->first->needed > terms.needed)
+        terms.needed = d->first->needed;
     welcome->head.welcome.purpose = PURPOSE_PRODUCT;
     welcome->head.welcome.fingerprint = d->config.fingerprint;
-    actions_copy_body(d->life.members.out, welcome, body,
-                      block_welcome_encode(&d->config.welcome, body));
+    actions_copy_body(d->life.members.out, welcome, body, block_welcome_encode(&terms, body));
 }
 
 static bool on_member_up(void *job, struct member *member, const struct body_ready *ready,
@@ -880,8 +934,7 @@ int dispatcher_open(struct dispatcher **out, const struct dispatcher_config *con
     panel_network_init(&d->scheduler.network, &d->life.members, &d->waiting[LOCAL_READ]);
     d->scheduler.network.link.rate = (struct rate){loopback_rate, loopback_rate};
     d->scheduler.local = speed_from_probe(config->probe_ns);
-    if (config->has_device)
-        speed_add_device(&d->scheduler.local);
+    d->scheduler.scratch_len = config->scratch_len;
     d->scheduler.threads = config->threads;
     d->scheduler.cpus = config->cpus;
     d->config.lifecycle.scales_keepalives = true;

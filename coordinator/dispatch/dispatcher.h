@@ -21,7 +21,6 @@ struct dispatcher_config {
     uint64_t probe_ns;    /* of tile_probe here */
     uint32_t threads, cpus;
     uint64_t scratch_len, results_len; /* as in struct budget; 0: memory is plentiful */
-    bool has_device;                   /* for the tiles that are computed here */
     bool check;      /* test the nodes' matrices by Freivalds' method, and ban nodes that fail */
     bool is_service; /* otherwise the job ends with its first operation */
 };
@@ -37,8 +36,8 @@ uint64_t dispatcher_deadline(const struct dispatcher *d);
 
 void dispatcher_submit(struct dispatcher *d, struct operation *operation);
 
-/* Whether a node's device would make the product ordered.  That gains nothing in a short product,
- * or in one with a few vectors. */
+/* Whether a node's device would speed up the product or search.  It gains nothing in a short one,
+ * or in a product with a few vectors. */
 bool dispatcher_wants_devices(const struct operation *operation);
 
 /* Frees a kept operand on the nodes. */

@@ -380,7 +380,7 @@ static bool has_enough_searches(const struct node_queue *queue, const struct til
 {
     if (!dispatch_op_of(&load->block)->is_adaptive || load->is_quick)
         return false;
-    const double tile_ns = (double)load->slice_cost / queue->speed.blas.now;
+    const double tile_ns = (double)load->slice_cost / speed_for(&queue->speed, &load->block);
     const double per_thread = SEARCHES_PER_THREAD + floor((double)queue->supply.rtt_ns / tile_ns);
 
     return load->due >= queue->threads * per_thread;
@@ -420,7 +420,9 @@ static bool can_send_slice(const struct node_queue *queue, const struct assignme
     if (assignment->sent + 1 < assignment->slices || assignment->load->is_quick ||
         may_overtake(queue, assignment))
         return true;
-    if (queue->due_bytes > 0 && queue->supply.network->due_bytes >= queue->due_len_max)
+    /* The results of slow nodes are due for long, and must not use up the limit for a device. */
+    const uint64_t limits = speed_uses_device(&queue->speed, &assignment->tile.block) ? 2 : 1;
+    if (queue->due_bytes > 0 && queue->supply.network->due_bytes / limits >= queue->due_len_max)
         return false;
     if (has_enough_searches(queue, assignment->load))
         return false;
@@ -537,7 +539,8 @@ static void finish_slice(struct node_queue *queue, struct assignment *assignment
     queue->sent_slices--;
     queue->throughput.cost += block_cost(&slice.block);
     queue->throughput.finished_ns = queue->progress_ns = queue->members->now;
-    speed_sample(&queue->speed, &slice.block, thread_ns);
+    if (assignment->serial >= queue->first_timed_serial)
+        speed_sample(&queue->speed, &slice.block, thread_ns);
     member_delivered(queue->members, queue->member, PATIENCE_WORK, 1);
     panel_supply_wake(&queue->supply);
     if (!operation)

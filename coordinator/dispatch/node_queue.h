@@ -74,8 +74,10 @@ struct node_queue {
     uint64_t working_memory, region_memory;    /* now, and the part of it that sizes regions */
     uint64_t fitted_operation;                 /* the latest that working_memory_fit has seen */
     struct speed speed;
+    uint64_t first_timed_serial; /* earlier tiles may have run on a device that it has since lost */
     struct band_speed band_speed;
-    bool shares_cpu; /* with the coordinator */
+    bool shares_cpu;             /* with the coordinator */
+    bool has_joined_with_device; /* unlike speed.has_device, that does not depend on timing */
 
     TAILQ_HEAD(assignment_list, assignment) assignments; /* oldest first */
     uint32_t count;

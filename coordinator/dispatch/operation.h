@@ -95,6 +95,7 @@ struct region_survey {
     double typical_speed;
     double horizon_ns; /* until the nodes can have finished all tiles */
     double longest_region_ns;
+    bool has_untimed_device;
 };
 
 /* The submitter zeroes it and fills in the first group.  It and its memory are borrowed until it
@@ -130,10 +131,11 @@ struct operation {
     /* Optional.  Follows `prepare` on the event loop.  true: it has changed the block and the
      * operands, and the dispatcher chooses the tiles again. */
     bool (*revise)(struct operation *operation);
-    /* A product may be ordered from the start.  With this, it also becomes so if a node has a
-     * device when it begins.  `prepare` is then replaced by prepare_ordered, which may be NULL. */
-    bool may_become_ordered;
-    const char *(*prepare_ordered)(struct operation *operation);
+    /* If a node has a device when it begins, these allow a product to become ordered, and a search
+     * to get larger tiles than its `tiling`.  After either change, `prepare` is replaced by
+     * prepare_for_devices, which may be NULL. */
+    bool may_become_ordered, may_get_larger_tiles;
+    const char *(*prepare_for_devices)(struct operation *operation);
     void (*finished)(struct operation *operation);
     void *context;
 
@@ -160,6 +162,7 @@ struct operation {
         OPERATION_FINISHING
     } state;
     uint64_t serial;
+    uint64_t running_since_ns;
     bool is_local;
     uint64_t device_owners[2]; /* of its panels on this process's device; see device_panels.h */
     uint64_t needed;           /* plan_memory of its tiles */

@@ -12,7 +12,8 @@ enum {
     PART_TILES_MIN = 4,
     BISECTIONS = 48,
     SURVEYS_PER_ROUND = 16, /* in which each node takes a region */
-    SURVEY_AGE_MAX_NS = 500000000
+    SURVEY_AGE_MAX_NS = 500000000,
+    DEVICE_WAIT_NS = 1000000000 /* for its first slice, which a slow link can delay without limit */
 };
 
 /* Speeds that differ by less than this count as equal, which keeps the regions rectangular. */
@@ -151,6 +152,7 @@ static struct region_survey survey_nodes(const struct scheduler *scheduler,
     struct outlook outlooks[MEMBERS_MAX];
     double longest_region_ns = 0, fastest_ns = (double)INFINITY;
     uint32_t count = 0;
+    bool has_untimed_device = false;
 
     for (uint32_t i = 0; i < scheduler->end; i++) {
         if (!queue_can_work_on(scheduler->nodes[i], operation))
@@ -158,6 +160,7 @@ static struct region_survey survey_nodes(const struct scheduler *scheduler,
         const struct outlook outlook =
             outlook_of(scheduler->nodes[i], operation, &block, typical_speed);
         outlooks[count++] = outlook;
+        has_untimed_device |= speed_has_untimed_device(&scheduler->nodes[i]->speed, &block);
         if (outlook.each_ns < fastest_ns) {
             fastest_ns = outlook.each_ns;
             longest_region_ns = fastest_ns * tiles_max(scheduler->nodes[i], operation);
@@ -168,7 +171,14 @@ static struct region_survey survey_nodes(const struct scheduler *scheduler,
                                   .taken_ns = node->members->now,
                                   .typical_speed = typical_speed,
                                   .horizon_ns = horizon_for(outlooks, count, tiles, alone_ns),
-                                  .longest_region_ns = longest_region_ns};
+                                  .longest_region_ns = longest_region_ns,
+                                  .has_untimed_device = has_untimed_device};
+}
+
+static bool has_unknown_share(const struct node_queue *node, const struct operation *operation)
+{
+    return operation->survey.has_untimed_device &&
+           !speed_uses_device(&node->speed, &operation->block);
 }
 
 uint64_t region_size(const struct scheduler *scheduler, const struct node_queue *node,
@@ -188,10 +198,19 @@ uint64_t region_size(const struct scheduler *scheduler, const struct node_queue 
      * its regions shrink toward the end, and a node gets the next only when it is nearly done. */
     const double share = dispatch_op_of(&block)->is_adaptive ? ceil(whole_share / 2) : whole_share;
     const double limit = fmin(tiles_max(node, operation), (double)queue_capacity(node, operation));
+    /* No share is known until the devices have been timed, so a CPU takes what keeps it busy. */
+    if (has_unknown_share(node, operation))
+        return (uint64_t)fmin(fmin(share, limit), fmax(0, (double)node->threads - node->count));
     /* Regions should last equally long, or a slow node would need panels that its peers have
      * dropped. */
     const double in_step = fmax(round(survey->longest_region_ns / own.each_ns), node->threads);
     return (uint64_t)fmin(fmin(share, limit), share > limit ? in_step : share);
+}
+
+bool region_awaits_device(const struct node_queue *node, const struct operation *operation)
+{
+    return has_unknown_share(node, operation) &&
+           node->members->now < operation->running_since_ns + DEVICE_WAIT_NS;
 }
 
 uint64_t region_part_size(const struct node_queue *node, const struct operation *operation,

@@ -28,6 +28,10 @@ bool region_is_due(const struct node_queue *node, const struct operation *operat
 uint64_t region_size(const struct scheduler *scheduler, const struct node_queue *node,
                      struct operation *operation);
 
+/* After region_size: whether the node should get no tile yet, even if it has none.  One tile on a
+ * CPU can take longer than all of them on a device whose first slice is about to show that. */
+bool region_awaits_device(const struct node_queue *node, const struct operation *operation);
+
 /* How many tiles of a region advance together.  If the node can hold all the region's panels,
  * smaller parts cost no more bytes, and their results are stored sooner. */
 uint64_t region_part_size(const struct node_queue *node, const struct operation *operation,

@@ -2,6 +2,7 @@
 #include <coordinator/dispatch/scheduler.h>
 
 #include <blocks/tile_compute.h>
+#include <cluster/util/numbers.h>
 #include <coordinator/dispatch/bands/bands.h>
 #include <coordinator/dispatch/forecast.h>
 #include <coordinator/dispatch/ops/op.h>
@@ -43,9 +44,11 @@ static struct capacity capacity_for(const struct scheduler *scheduler,
 {
     const struct block *block = &operation->block;
     const double machine = scheduler->cpus * speed_for(&scheduler->local, block);
-    struct capacity capacity = {.slowest = (double)INFINITY,
-                                .link = scheduler->network.link.rate.now,
-                                .memory = UINT64_MAX};
+    struct capacity capacity = {
+        .slowest = (double)INFINITY,
+        .link = scheduler->network.link.rate.now,
+        .memory = UINT64_MAX,
+        .working_memory = scheduler->scratch_len > 0 ? scheduler->scratch_len : UINT64_MAX};
     double shared = 0;
 
     for (uint32_t i = 0; i < scheduler->end; i++) {
@@ -63,7 +66,11 @@ static struct capacity capacity_for(const struct scheduler *scheduler,
         capacity.latency_ns = fmax(capacity.latency_ns, (double)node->supply.rtt_ns + OVERHEAD_NS);
         capacity.backlog_ns +=
             (forecast_backlog_ns(node, operation) - capacity.backlog_ns) / capacity.nodes;
-        capacity.memory = node->memory < capacity.memory ? node->memory : capacity.memory;
+        capacity.memory = min(capacity.memory, node->memory);
+        capacity.working_memory = min(capacity.working_memory, node->usual_memory);
+        capacity.threads += node->threads;
+        capacity.due_len_max = node->due_len_max;
+        capacity.has_device |= speed_uses_device(&node->speed, block);
     }
     if (capacity.speed <= 0) { /* local work and both ends of the transfers take the nodes' cores */
         capacity.backlog_ns += waiting / machine;
@@ -114,6 +121,14 @@ void scheduler_plan(struct scheduler *scheduler, struct operation *operation, do
     operation->is_local = false;
     operation->tiling = plan.tiling;
     operation->may_follow_bands = op->has_bands && op->has_bands(block, operation->kept);
+}
+
+struct tiling scheduler_tiles_for_devices(const struct scheduler *scheduler,
+                                          const struct operation *operation)
+{
+    const struct capacity capacity = capacity_for(scheduler, operation, 0);
+
+    return plan_for_devices(&operation->block, operation->kept, operation->tiling, &capacity);
 }
 
 static double finish_ns(const struct node_queue *node, const struct operation *operation,
@@ -243,7 +258,7 @@ enum scheduler_result scheduler_assign(struct scheduler *scheduler, struct opera
 
         const uint64_t count = is_due ? region_size(scheduler, node, operation) : 0;
 
-        if (is_due && (count > 0 || node->count == 0)) {
+        if (is_due && (count > 0 || node->count == 0) && !region_awaits_device(node, operation)) {
             operation->staged_rate_max = overlap_staged_rate_max(node, operation, all.speed);
             assign_region(node, operation, count > 0 ? count : 1);
             return SCHEDULER_ASSIGNED;

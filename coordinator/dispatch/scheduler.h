@@ -16,12 +16,17 @@ struct scheduler {
     struct speed local;
     LIST_HEAD(, matrix_bands) matrices; /* of band_owners.h */
     uint32_t threads, cpus; /* the coordinator's compute threads, and its machine's CPUs */
+    uint64_t scratch_len;   /* of those threads together; 0: memory is plentiful */
 };
 
 /* Sets is_local and the tiling.  `waiting` and `remote` are the block_cost of the work ahead of it,
  * here and on the nodes. */
 void scheduler_plan(struct scheduler *scheduler, struct operation *operation, double waiting,
                     double remote);
+
+/* For an operation that has come with its tiles: plan_for_devices with the present nodes. */
+struct tiling scheduler_tiles_for_devices(const struct scheduler *scheduler,
+                                          const struct operation *operation);
 
 enum scheduler_result {
     SCHEDULER_ASSIGNED,

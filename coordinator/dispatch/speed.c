@@ -39,14 +39,16 @@ static bool is_thick(const struct block *block)
 }
 
 /* A guess that is too high must not return through rate_recover. */
-void speed_add_device(struct speed *speed)
+void speed_set_device(struct speed *speed, bool has_device)
 {
-    speed->device = (struct rate){.now = DEVICE_SPEEDUP * speed->blas.now};
+    for (size_t op = 0; op < BLOCK_OPS && has_device != speed->has_device; op++)
+        speed->device[op] = (struct rate){.now = DEVICE_SPEEDUP * speed->blas.now};
+    speed->has_device = has_device;
 }
 
 bool speed_uses_device(const struct speed *speed, const struct block *block)
 {
-    return block->is_ordered && is_thick(block) && speed->device.now > 0;
+    return block->suits_device && is_thick(block) && speed->has_device;
 }
 
 static bool uses_integers(const struct speed *speed, const struct block *block)
@@ -59,7 +61,12 @@ void speed_sample(struct speed *speed, const struct block *block, uint64_t taken
     if (dispatch_op_of(block)->runs_model) {
         rate_sample(&speed->inference, block_cost(block), taken_ns);
     } else if (speed_uses_device(speed, block)) {
-        rate_sample(&speed->device, block_cost(block), taken_ns);
+        struct rate *rate = &speed->device[block->op];
+
+        /* The guess may be a hundred times too low, and a slice far shorter than MEMORY_NS. */
+        if (rate->best <= 0)
+            rate->now = block_cost(block) / (1 + (double)taken_ns);
+        rate_sample(rate, block_cost(block), taken_ns);
     } else if (is_thick(block) && block->has_integers) {
         if (speed->integers.now <= 0)
             speed->integers = speed->blas;
@@ -76,8 +83,9 @@ void speed_recover(struct speed *speed)
     rate_recover(&speed->integers);
     if (speed->inference.best > 0)
         rate_recover(&speed->inference);
-    if (speed->device.best > 0)
-        rate_recover(&speed->device);
+    for (size_t op = 0; op < BLOCK_OPS; op++)
+        if (speed->device[op].best > 0)
+            rate_recover(&speed->device[op]);
 }
 
 double speed_for(const struct speed *speed, const struct block *block)
@@ -85,15 +93,20 @@ double speed_for(const struct speed *speed, const struct block *block)
     if (dispatch_op_of(block)->runs_model)
         return speed->inference.now;
     if (speed_uses_device(speed, block))
-        return speed->device.now;
+        return speed->device[block->op].now;
     return uses_integers(speed, block) ? speed->integers.now : speed->blas.now;
 }
 
 bool speed_is_only_probed(const struct speed *speed, const struct block *block)
 {
     if (speed_uses_device(speed, block))
-        return speed->device.best <= 0;
+        return speed->device[block->op].best <= 0;
     return speed->only_probed && !uses_integers(speed, block);
+}
+
+bool speed_has_untimed_device(const struct speed *speed, const struct block *block)
+{
+    return speed_uses_device(speed, block) && speed_is_only_probed(speed, block);
 }
 
 double speed_beside(const struct speed *speed, const struct speed *other, const struct block *block)

@@ -39,6 +39,9 @@ bool earlier_work_find(struct earlier_work *work, const struct product_dir *dir)
 /* Changes the plan of a fresh product to the ordered arithmetic, with the same tiles. */
 void earlier_work_order(struct earlier_work *work);
 
+/* Changes the plan of a fresh search to fewer tiles.  `stored` stays where it is. */
+void earlier_work_enlarge_tiles(struct earlier_work *work, struct tiling tiling);
+
 /* Plans the block of a search's distinct rows instead.  Recorded work needs this exactly if it
  * `is_reduced`.  false: the failure is set. */
 bool earlier_work_reduce(struct earlier_work *work, const struct product_dir *dir,

@@ -153,7 +153,7 @@ void journal_writer_set_head(struct journal_writer *writer, const struct tile_jo
 {
     pthread_mutex_lock(&writer->mutex);
     assert(writer->added == 0);
-    assert(head->tiles == writer->head.tiles);
+    assert(head->tiles <= writer->head.tiles);
     writer->head = *head;
     pthread_mutex_unlock(&writer->mutex);
 }

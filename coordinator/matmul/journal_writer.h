@@ -23,7 +23,7 @@ int journal_writer_reset(const struct product_dir *dir, const struct tile_plan *
 int journal_writer_open(struct journal_writer **out, const struct product_dir *dir,
                         const struct tile_journal_head *head, int tiles_fd);
 
-/* Before the first tile. */
+/* Before the first tile.  The new head must not have more tiles. */
 void journal_writer_set_head(struct journal_writer *writer, const struct tile_journal_head *head);
 
 /* For any thread, after it has written the tile.  Each tile may be added once. */

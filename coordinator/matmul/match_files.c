@@ -60,6 +60,20 @@ static bool is_stopped(void *context)
     return process_stop_requested();
 }
 
+static int open_store(struct match_files *files, const struct tile_plan *plan)
+{
+    const struct match_store_config config = {.block = files->search->block,
+                                              .distinct = files->search,
+                                              .form = files->form,
+                                              .fd = files->fd,
+                                              .scratch_fd = files->scratch_fd,
+                                              .tiling = plan->tiling,
+                                              .salt = plan->salt,
+                                              .is_cancelled = is_stopped};
+
+    return match_store_open(&files->store, &config);
+}
+
 int match_files_open(struct match_files *files, const struct product_dir *dir,
                      const struct tile_plan *plan, bool checks)
 {
@@ -72,17 +86,7 @@ int match_files_open(struct match_files *files, const struct product_dir *dir,
     if (files->fd < 0)
         return errno;
     files->scratch_fd = product_dir_file(dir, PRODUCT_SORTED, O_CREAT | O_TRUNC);
-    if (files->scratch_fd < 0)
-        return errno;
-    const struct match_store_config config = {.block = files->search->block,
-                                              .distinct = files->search,
-                                              .form = files->form,
-                                              .fd = files->fd,
-                                              .scratch_fd = files->scratch_fd,
-                                              .tiling = plan->tiling,
-                                              .salt = plan->salt,
-                                              .is_cancelled = is_stopped};
-    return match_store_open(&files->store, &config);
+    return files->scratch_fd < 0 ? errno : open_store(files, plan);
 }
 
 void match_files_close(struct match_files *files)
@@ -95,6 +99,13 @@ void match_files_close(struct match_files *files)
     if (files->fd >= 0)
         close(files->fd);
     files->dir = NULL;
+}
+
+int match_files_replan(struct match_files *files, const struct tile_plan *plan)
+{
+    match_store_close(files->store);
+    files->store = NULL;
+    return ftruncate(files->fd, 0) < 0 ? errno : open_store(files, plan);
 }
 
 static int print(void *context, FILE *stream)

@@ -35,6 +35,9 @@ int match_files_open(struct match_files *files, const struct product_dir *dir,
                      const struct tile_plan *plan, bool checks);
 void match_files_close(struct match_files *files);
 
+/* Replaces the store by an empty one for this plan.  `fd` stays the same. */
+int match_files_replan(struct match_files *files, const struct tile_plan *plan);
+
 /* Replaces the output by the complete result.  ECANCELED: the user has stopped the command, or the
  * failure of `output` is set. */
 int match_files_publish(struct match_files *files, const struct input_request *output);

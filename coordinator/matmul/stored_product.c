@@ -104,15 +104,23 @@ static const char *on_stored(struct operation *operation, uint64_t idx)
 }
 
 /* The journal has no record yet, so only its head changes. */
-static const char *record_order(struct operation *operation)
+static const char *record_plan_for_devices(struct operation *operation)
 {
     struct stored_product *product = operation->context;
     struct earlier_work *earlier = &product->earlier;
+    int err = 0;
 
-    earlier_work_order(earlier);
+    if (operation->block.is_ordered) {
+        earlier_work_order(earlier);
+    } else {
+        earlier_work_enlarge_tiles(earlier, operation->tiling);
+        product->tiles = earlier->plan.head.tiles;
+        err = result_op(product)->replan(product);
+    }
     journal_writer_set_head(product->writer, &earlier->plan.head);
-    stored_product_check(product,
-                         journal_writer_reset(product->dir, &earlier->plan, &earlier->stored));
+    if (!err)
+        err = journal_writer_reset(product->dir, &earlier->plan, &earlier->stored);
+    stored_product_check(product, err);
     return failure_text(product->failure);
 }
 
@@ -206,7 +214,8 @@ static bool examine_inputs(struct stored_product *product)
         product->operation.tiling = plan_ordered(&earlier->block, earlier->plan.tiling);
     product->operation.may_become_ordered =
         earlier->recorded == 0 && block_depends_on_kernel(&earlier->block);
-    product->operation.prepare_ordered = record_order;
+    product->operation.may_get_larger_tiles = earlier->recorded == 0 && result_op(product)->replan;
+    product->operation.prepare_for_devices = record_plan_for_devices;
     product->operation.was_stored = earlier->stored.is_stored;
     product->tiles = earlier->plan.head.tiles;
     return true;

@@ -104,6 +104,9 @@ static void measure(struct tracker *tracker, const struct dispatcher_status *sta
     load->link_busy_s = (double)status->link_busy_ns * 1e-9;
     load->link_rate = status->link_rate * 1e9;
     tracker->status.done = tracker->operation->done;
+    /* A fresh search may have got larger tiles. */
+    load->tiles -= tracker->status.blocks - tracker->operation->blocks;
+    tracker->status.blocks = tracker->operation->blocks;
     tracker->status.seconds = seconds;
     tracker_on_load(tracker, step_s + load->closing_s);
 }

@@ -482,7 +482,6 @@ static int open_dispatcher(struct dispatch_loop *loop)
                                        .cpus = loop->config.budget.cpus,
                                        .scratch_len = loop->config.budget.scratch_len,
                                        .results_len = loop->config.budget.results_len,
-                                       .has_device = matrix_device_is_open(loop->config.device),
                                        .check = args->check,
                                        .is_service = is_service};
 

@@ -56,6 +56,7 @@ struct matrix {
     struct stored_panel *loading; /* instead, it makes this panel's model for them; or NULL */
 
     bool failed;
+    bool has_reported_device;
     struct matrix_result *results;
     uint32_t probes;
     uint64_t probe_ns[TILE_PROBES]; /* sorted */
@@ -222,9 +223,11 @@ static double busy_threads(const struct matrix *matrix)
 
 static bool fits_job(const struct matrix *matrix, const struct block *block)
 {
-    const uint32_t threads = budget_threads_within(matrix->engine.budget.scratch_len,
-                                                   matrix->engine.threads, tile_thread_len(block));
+    struct block here = *block;
 
+    here.has_device = matrix_device_is_open(matrix->engine.device);
+    const uint32_t threads = budget_threads_within(matrix->engine.budget.scratch_len,
+                                                   matrix->engine.threads, tile_thread_len(&here));
     if (matrix->computing < threads)
         return true;
     return !tile_op_of(block)->answers_singly &&
@@ -350,6 +353,25 @@ static bool is_blocked(const void *state)
 
 /* The median counts.  Under a CPU limit, the shortest probe may only have made up for a long one.
  */
+static void send_capacity(struct matrix *matrix)
+{
+    const uint64_t median_ns = matrix->probe_ns[(TILE_PROBES - 1) / 2];
+    const uint64_t working_max = matrix->engine.budget.working_len_max;
+
+    matrix->has_reported_device = matrix_device_is_open(matrix->engine.device);
+    struct action *capacity = uplink_send(
+        matrix->uplink,
+        (struct message){.kind = MSG_CAPACITY,
+                         .capacity = {.kernel_slowdown = matrix->engine.slowdown,
+                                      .has_device = matrix->has_reported_device,
+                                      .threads = matrix->engine.threads,
+                                      .memory_bytes = matrix->engine.budget.matrix_len,
+                                      .working_bytes = matrix->engine.budget.working_len,
+                                      .probe_ns = median_ns}});
+
+    actions_copy_body(matrix->uplink->out, capacity, &working_max, sizeof working_max);
+}
+
 static void on_probed(struct matrix *matrix, uint64_t busy_ns)
 {
     uint32_t at = matrix->probes++;
@@ -357,21 +379,8 @@ static void on_probed(struct matrix *matrix, uint64_t busy_ns)
     for (; at > 0 && matrix->probe_ns[at - 1] > busy_ns; at--)
         matrix->probe_ns[at] = matrix->probe_ns[at - 1];
     matrix->probe_ns[at] = busy_ns;
-    if (matrix->probes < TILE_PROBES)
-        return;
-    const uint64_t median_ns = matrix->probe_ns[(TILE_PROBES - 1) / 2];
-    const uint64_t working_max = matrix->engine.budget.working_len_max;
-    struct action *capacity = uplink_send(
-        matrix->uplink,
-        (struct message){.kind = MSG_CAPACITY,
-                         .capacity = {.kernel_slowdown = matrix->engine.slowdown,
-                                      .has_device = matrix_device_is_open(matrix->engine.device),
-                                      .threads = matrix->engine.threads,
-                                      .memory_bytes = matrix->engine.budget.matrix_len,
-                                      .working_bytes = matrix->engine.budget.working_len,
-                                      .probe_ns = median_ns}});
-
-    actions_copy_body(matrix->uplink->out, capacity, &working_max, sizeof working_max);
+    if (matrix->probes == TILE_PROBES)
+        send_capacity(matrix);
 }
 
 static bool send_result(struct matrix *matrix, struct queued_tile *tile, uint64_t thread_ns)
@@ -440,6 +449,8 @@ static struct node_job_error on_computed(void *state, const struct input *input)
         on_probed(matrix, busy_ns);
     else
         tile_queue_end_turn(&matrix->queue, matrix->tiles[0]->operation, busy_ns);
+    if (done > 0 && matrix->has_reported_device != matrix_device_is_open(matrix->engine.device))
+        send_capacity(matrix);
     end_tasks(matrix);
     for (uint32_t i = 0; i < done; i++) {
         const struct block *block = &matrix->tasks[i].block;

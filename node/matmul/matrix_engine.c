@@ -135,6 +135,7 @@ int matrix_engine_open(struct matrix_engine *engine, const struct node_config *c
         .block = tile_probe,
         .data = {.operands = {probe + TILE_PROBE_LEN, probe + TILE_PROBE_LEN}, .c = probe}};
     open_helpers(engine, config);
+    engine->is_for_service = welcome.needed == 0;
     err = open_device(engine, config, error);
     if (err == 0 && welcome.awaits_devices)
         matrix_device_start(engine->device);
@@ -252,7 +253,7 @@ static void compute_part(struct round *round, uint32_t worker, const struct matr
 
     if (tile_op_of(&task->block)->uses_corpus && search_corpus(context, task))
         return;
-    if (!block_depends_on_kernel(&tile.block))
+    if (round->engine->is_for_service && !block_depends_on_kernel(&tile.block))
         matrix_device_note_tile(context->device, &tile.block);
     tile.adds = task->adds && !task->sums;
     tile.continues = task->continues && !task->sums;

@@ -34,6 +34,7 @@ struct matrix_engine {
     uint32_t slowdown; /* nn_blas_slowdown of a kernel that the coordinator has chosen, or 0 */
     struct thread_pool *pool;
     struct matrix_device *device;  /* NULL: none */
+    bool is_for_service;           /* so it starts the device itself, once the work is long */
     struct layer_threads helpers;  /* the same pool, for the layers of a model */
     struct tile_context *contexts; /* (threads) */
     struct matrix_task probe;

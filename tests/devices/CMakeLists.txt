@@ -33,16 +33,16 @@ foreach(case sync strategies replays federation federated_regression benchmark e
 endforeach()
 gradwire_label(integration e2e_device_cluster e2e_device_opencl)
 
-foreach(case same_bytes opencl lost_card refusals resumed_without_the_card cluster)
+foreach(case same_bytes opencl lost_card refusals resumed_without_the_card large_tiles automatic cluster)
   gradwire_script_test(NAME e2e_device_search_${case} TIMEOUT 180 LABELS e2e
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/searches.py ${case})
 endforeach()
 gradwire_use_stand_in(e2e_device_search_same_bytes e2e_device_search_cluster)
 gradwire_use_stand_in(e2e_device_search_lost_card e2e_device_search_refusals
-  e2e_device_search_resumed_without_the_card ONLY)
+  e2e_device_search_resumed_without_the_card e2e_device_search_large_tiles e2e_device_search_automatic ONLY)
 gradwire_label(integration e2e_device_search_opencl)
 gradwire_label(long e2e_device_search_same_bytes e2e_device_search_cluster
-  e2e_device_search_resumed_without_the_card)
+  e2e_device_search_resumed_without_the_card e2e_device_search_large_tiles e2e_device_search_automatic)
 
 # Matrix products.
 gradwire_test(NAME test_ordered_product SOURCES test_ordered_product.c LIBS blocks m
@@ -53,7 +53,7 @@ gradwire_program_test(NAME test_ordered_product_opencl PROGRAM test_ordered_prod
   LABELS coordinator integration TIMEOUT 300)
 
 # An interpreter built without a sanitizer cannot load libraries built with one.
-set(product_cases command resume failing_cards killed_node automatic opencl)
+set(product_cases command resume failing_cards node_counts killed_node automatic opencl)
 if(NOT GRADWIRE_SANITIZE)
   list(APPEND product_cases arrays later_calls exclusive_card service)
   gradwire_script_test(NAME e2e_device_product_tensors TIMEOUT 300 LABELS e2e integration
@@ -64,7 +64,7 @@ foreach(case ${product_cases})
   set(test e2e_device_product_${case})
   gradwire_script_test(NAME ${test} TIMEOUT 300 LABELS e2e
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/products.py ${case})
-  if(case MATCHES "failing_cards|later_calls|exclusive_card")
+  if(case MATCHES "failing_cards|node_counts|later_calls|exclusive_card")
     gradwire_use_stand_in(${test} ONLY)
   elseif(NOT case STREQUAL "opencl")
     gradwire_use_stand_in(${test})

@@ -6,6 +6,7 @@ import functools
 import ctypes
 import json
 import os
+import re
 import sys
 import warnings
 from collections.abc import Iterator
@@ -124,9 +125,9 @@ def spent_on_opening(setting: str) -> int:
 
 def failing_cards() -> None:
     """The card is lost or full at various points. The result keeps its bytes."""
-    lost = card(lost_after_launches=spent_on_opening("lost_after_launches") + 2)
+    lost = card(lost_after_launches=spent_on_opening("lost_after_launches") + 1)
     full = card(full_after=spent_on_opening("full_after") + 4)
-    with Product(300, 1300, 280) as place:
+    with Product(300, 1100, 280) as place:  # Each tile has two slices, so the first launch leaves a sum there.
         content = place.result(place.coordinator(*PRODUCT, *HERE, *GPU))[2]
         for faults in (lost, full, card(memory_mib=2)):
             _, log, again = place.result(place.coordinator(*PRODUCT, *HERE, *GPU, env=faults))
@@ -153,6 +154,27 @@ def resume() -> None:
             summary = json.loads(e2e.finish(place.coordinator(*PRODUCT, *HERE, "--device", second))[0])
             assert summary["arithmetic"] == arithmetic and 0 < summary["blocks_resumed"] < summary["blocks"], summary
             assert ((place.path / "c.npy").read_bytes() == content) == (arithmetic == "ordered")
+
+
+def node_counts() -> None:
+    """A node's card gets slices of 1,024 terms, and each panel and tile crosses the bus once."""
+
+    def counts(place: Product) -> tuple[Array, int]:
+        run, port = place.listen(1)
+        node = place.node(port, *GPU, env=card(counts=1))
+        tiles = json.loads(e2e.finish(run)[0])["blocks"]
+        found = re.search(r"launches=(\d+) copies=(\d+) copied_bytes=(\d+)", e2e.finish(node)[1])
+        assert found
+        return np.array(found.groups(), int), tiles
+
+    with Product(1, 1, 1) as place:
+        opening = counts(place)[0]
+    with Product(512, 2048, 512) as place:
+        total, tiles = counts(place)
+        launches, copies, copied_bytes = total - opening
+        # C has 2 x 2 tiles for each of two inner ranges, and A and B have four panels each.
+        assert (tiles, launches, copies) == (8, 8, 4 + 4 + tiles), (tiles, launches, copies)
+        assert copied_bytes == place.a.nbytes + place.b.nbytes + 2 * 512 * 512 * 4, copied_bytes
 
 
 def killed_node() -> None:
@@ -360,6 +382,7 @@ if __name__ == "__main__":
         command,
         opencl,
         failing_cards,
+        node_counts,
         resume,
         killed_node,
         automatic,

@@ -2,8 +2,11 @@
 """`nearest` on a device, as a command and on nodes. Each result must have the bytes of the CPU's."""
 
 import os
+import re
 import sys
 from pathlib import Path
+
+import numpy as np
 
 sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "e2e"))
 from brute_force import BruteForce  # noqa: E402
@@ -77,6 +80,61 @@ def resumed_without_the_card():
         assert place.report["blocks_resumed"] > 0, place.report
 
 
+def on_a_node(place, *words, **settings):
+    """Searches on one node with a card. Returns the result's bytes, and the node's log."""
+    run, port = place.listen(1, *words)
+    node = place.node(port, *GPU, env=card(**settings))
+    place.result(run)
+    return place.bytes("out.npz"), finish(node)[1]
+
+
+def card_counts(log):
+    return np.array(re.search(r"launches=(\d+) copies=(\d+)", log).groups(), int)
+
+
+def large_tiles():
+    """A node's card gets large tiles, which keep their bytes if it fails or the search resumes without it."""
+    with Search() as place:
+        a = normal(10500, 40)
+        a[7::20] = a[0]  # The plan is that of the distinct rows.
+        place.save(a=a, few=a[:2])
+        words = ("a.npy", "--top", 5, "--within", 0.3)
+        expected = place.output(*words)
+        cpu_tiles = place.report["blocks"]
+        opening = card_counts(on_a_node(place, "few.npy", "--top", 1, counts=1)[1])
+        found, log = on_a_node(place, *words, "--check", counts=1)
+        assert found == expected and place.report["nodes_wrong"] == 0, place.report
+        tiles = place.report["blocks"]
+        launches, copies = card_counts(log) - opening
+        assert 3 * tiles < cpu_tiles, (tiles, cpu_tiles)
+        assert tiles <= launches <= 2 * tiles and copies <= 8 * tiles, (tiles, launches, copies)
+
+        found, log = on_a_node(place, *words, lost_after_launches=PROOF_LAUNCHES + 3)
+        assert found == expected and log.count(FALLBACK) == 1 and log.count("joined") == 1, log
+
+        run, port = place.listen(1, *words)
+        node_words = ("--join", f"127.0.0.1:{port}", "--threads", 1, *GPU)
+        place.start(FAULTY_NODE, *node_words, env={**os.environ, "SEARCH_FAULT": "hang"})
+        wait_until(lambda: place.recorded() > 0, "a recorded tile")
+        run.kill()
+        run.wait()
+        assert place.output(*words) == expected
+        assert place.report["blocks"] == tiles and place.report["blocks_resumed"] > 0, place.report
+
+
+def automatic():
+    """Under `auto`, a node starts its card only for a long search."""
+    with Search() as place:
+        place.save(short=normal(ROWS, 40), long=RANDOM.integers(-90, 90, (200_000, 64), "i1"))
+        run, port = place.listen(1, "short.npy", "--top", 2)
+        node = place.node(port, "--device", "auto", env=card(mismatch=1))
+        place.result(run)
+        log = finish(node)[1]
+        assert 'device="cpu"' in log and "warning" not in log, log
+        run, port = place.listen(2, "long.npy", "--top", 2)  # The second node never comes.
+        wait_for(place.node(port, "--device", "auto"), 'joined .* device="gpu:', within=60)
+
+
 def cluster():
     """One node with a device and two without, at 5 % loss. The first is killed after its first tile."""
     with Search() as place:
@@ -98,5 +156,5 @@ def cluster():
 
 
 if __name__ == "__main__":
-    cases = (same_bytes, opencl, lost_card, refusals, resumed_without_the_card, cluster)
+    cases = (same_bytes, opencl, lost_card, refusals, resumed_without_the_card, large_tiles, automatic, cluster)
     main({case.__name__: case for case in cases})

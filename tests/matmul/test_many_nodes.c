@@ -213,7 +213,7 @@ START_TEST(many_nodes__a_device_gets_the_share_of_its_speed)
     for (uint32_t i = 0; i < 3; i++)
         scenario.nodes[i].cost_ns *= 20; /* so that the link is not the limit */
     const struct model_outcome outcome =
-        model_run(&scenario, &(struct model_costs){.device_speed = speed});
+        model_run(&scenario, &(struct model_costs){.device.speed = speed});
     ck_assert_double_le(outcome.seconds, 1.3 * outcome.alone_s / (speed + 2));
 }
 END_TEST

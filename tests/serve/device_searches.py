@@ -6,7 +6,7 @@ import unittest
 import warnings
 
 import numpy as np
-from service import main
+from service import Service, e2e, main
 
 # isort: split
 import gradwire
@@ -29,6 +29,17 @@ def searches_on_a_device():
         corpus = cluster.cache(rows)
         for queries in (rows[:3], rows[:900] + 1):
             same(cluster.nearest(queries, corpus, top=4), gradwire.nearest(queries, rows, top=4))
+
+    many = np.random.default_rng(2).standard_normal((9000, 40), "f4")
+    with e2e.Place(1, 1) as place:
+        service = Service(place, "--distribute")
+        service.node("cpu", "--device", "cpu")
+        with gradwire.Cluster(service.socket) as cluster:
+            best = cluster.nearest(many, top=4)
+            cpu_tiles = cluster.last_report.blocks
+            service.node("card", "--device", "gpu")
+            same(cluster.nearest(many, top=4), best)
+            assert 2 * cluster.last_report.blocks < cpu_tiles, (cluster.last_report, cpu_tiles)
 
 
 def searches_without_their_device():

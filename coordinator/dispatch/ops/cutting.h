@@ -28,7 +28,12 @@ struct capacity {
     double packed_away[2];          /* the share of A's and of B's bytes that need not cross it */
     bool is_in_file[2];             /* A or B is read panel by panel */
     double latency_ns, backlog_ns;
-    uint64_t memory; /* of the smallest node */
+    uint64_t memory;  /* of the smallest node */
+    uint64_t threads; /* of all together */
+    bool has_device;  /* some node would compute the operation on one */
+    /* The least that any node uses for an operation, or that the coordinator has for its checks. */
+    uint64_t working_memory;
+    uint64_t due_len_max; /* of the results that may be on their way */
 };
 
 /* The tiles of a block with wide operands, from its shape alone.  They have their usual size at

@@ -204,6 +204,11 @@ static struct tiling cut_for_nodes(const struct block *whole, const bool kept[2]
     return tiling;
 }
 
+static bool suits_device(const struct block *block)
+{
+    return block->is_ordered;
+}
+
 static const char *store(struct tile_io *io, struct local_task *task)
 {
     const char *error =
@@ -220,6 +225,7 @@ const struct dispatch_op dispatch_op_product = {
     .returned_len = dense_returned_len,
     .due_len = dense_due_len,
     .region_tiles = dense_region_tiles,
+    .suits_device = suits_device,
     .can_check = true,
     .merges_by_copy = true,
     .compute = dense_compute,

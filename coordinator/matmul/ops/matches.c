@@ -218,6 +218,13 @@ static bool start_store(struct stored_product *product)
     return stored_product_check(product, match_store_start(product->matches.store));
 }
 
+static int replan(struct stored_product *product)
+{
+    const int err = match_files_replan(&product->matches, &product->earlier.plan);
+
+    return err ? err : match_store_start(product->matches.store);
+}
+
 static uint64_t summarize(const struct stored_product *product, uint64_t idx)
 {
     return match_store_summary(product->matches.store, idx);
@@ -284,6 +291,7 @@ const struct result_op result_op_matches = {
     .open = open_files,
     .verify = verify,
     .prepare = start_store,
+    .replan = replan,
     .summarize = summarize,
     .publish = publish,
     .close = close_files,

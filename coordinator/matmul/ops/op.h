@@ -38,6 +38,9 @@ struct result_op {
     int (*verify)(struct stored_product *product, const struct stored_tiles *stored);
     /* The last step before the first tile. */
     bool (*prepare)(struct stored_product *product);
+    /* Optional, before the first tile of a fresh run: follows a change of the plan's tiles.  NULL:
+     * they cannot change. */
+    int (*replan)(struct stored_product *product);
     /* What `verify` will need of a tile that has just been stored.  For any thread. */
     uint64_t (*summarize)(const struct stored_product *product, uint64_t idx);
     int (*read_back)(struct stored_product *product); /* NULL: `publish` notices damage itself */

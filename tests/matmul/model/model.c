@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 #include "model.h"
 
-#include "model_node.h"
 #include "model_values.h"
 #include "tests/matmul/require.h"
 
@@ -264,6 +263,14 @@ static void apply_fault(void)
         model.nodes[i].plan.cost_ns *= SLOW_DOWN;
 }
 
+static void apply_loss_of_device(void)
+{
+    const double lost_at = model.costs->device_lost_at * (double)model.operation.blocks;
+
+    if (lost_at > 0 && (double)model.operation.done >= lost_at && model.nodes[0].device.speed > 0)
+        model_node_lose_device(&model.nodes[0]);
+}
+
 static void print_progress(void)
 {
     const struct operation *operation = &model.operation;
@@ -294,6 +301,7 @@ static void run_until_finished(void)
         else
             step((struct input){.kind = IN_TIME});
         apply_fault();
+        apply_loss_of_device();
         for (; print_ns <= model.fabric.now; print_ns += second)
             print_progress();
         require(model.fabric.now < model.stored_ns + STALL_S * second, "the run has stalled");
@@ -321,7 +329,8 @@ static void submit_request(void)
 
     model.operation =
         (struct operation){.block = plan->block,
-                           .may_become_ordered = model.costs->device_speed > 0,
+                           .may_become_ordered = plan->block.op == BLOCK_MULTIPLY,
+                           .may_get_larger_tiles = plan->block.op == BLOCK_SEARCH,
                            .io = {file, file, file},
                            .partial_io = file,
                            .matches.bounds = read_bounds,
@@ -343,9 +352,10 @@ static void start_node(uint32_t idx)
                                            .idx = idx,
                                            .plan = model.scenario->nodes[idx],
                                            .integer_speed = integer_speed(),
-                                           .device_speed = idx == 0 ? model.costs->device_speed : 0,
                                            .jitter = model.scenario->jitter,
                                            .random = model.scenario->seed << 32 | idx};
+    if (idx == 0)
+        model.nodes[idx].device = model.costs->device;
     step((struct input){.kind = IN_CONNECTED,
                         .conn = {.slot = idx, .generation = 1},
                         .peer = rdt_addr_v4(10, 0, (uint8_t)(idx >> 8), (uint8_t)idx, 9000),
@@ -373,6 +383,7 @@ static void sum_up(void)
     outcome->seconds = (double)(status.end_ns - status.begun_ns) / 1e9;
     outcome->tiles = operation->blocks;
     outcome->repeated = operation->repeated;
+    outcome->device_slices = model.nodes[0].device_slices;
     outcome->sent_bytes = model.fabric.hub[AT_NODE].bytes;
     outcome->received_bytes = model.fabric.hub[AT_HUB].bytes;
     outcome->panel_bytes = operation->bytes_sent;

@@ -11,6 +11,7 @@
  * MISHAP_SLOW_DOWN, which here strikes the nodes 0 to `victim`.  No node may be dropped.
  */
 
+#include "model_node.h"
 #include "tests/matmul/scenario.h"
 
 enum { MODEL_GFLOPS = 100 }; /* of a node in the scenarios below */
@@ -22,7 +23,8 @@ struct model_costs {
     double stored_row_ns;       /* and for each of a search's rows that has a match */
     double packed_byte_ns;      /* of a thread that packs a panel, for each plain byte */
     double integer_speed;       /* on a block that has_integers, over that on others; 0: the same */
-    double device_speed;        /* likewise of node 0 on an ordered block; 0: it has no device */
+    struct model_device device; /* of node 0 */
+    double device_lost_at;      /* the share of the tiles after which it fails; 0: never */
     /* Optional.  Each step of the dispatcher also takes as long as it really does by this clock. */
     uint64_t (*now_ns)(void);
 };
@@ -32,6 +34,7 @@ struct model_outcome {
     double alone_s;                   /* of the arithmetic on the first node, without any waiting */
     double loop_s, steps_s, stores_s; /* the event loop, its part by now_ns, and the threads */
     uint64_t tiles, repeated, messages;
+    uint64_t device_slices;
     uint64_t sent_bytes, received_bytes;            /* by the coordinator, in all messages */
     uint64_t panel_bytes, result_bytes, peer_bytes; /* as in the summary of a real run */
 };

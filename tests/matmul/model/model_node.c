@@ -99,10 +99,23 @@ static struct budget budget_of(const struct node_plan *plan)
     return budget_for(&machine, &(struct demand){.calls_blas = true});
 }
 
-static void on_welcome(struct model_node *node, const struct message *head)
+static void send_capacity(const struct model_node *node)
 {
     const struct budget budget = budget_of(&node->plan);
     const double probe_ns = block_cost(&tile_probe) * node->plan.cost_ns;
+
+    answer(node,
+           (struct message){.kind = MSG_CAPACITY,
+                            .capacity = {.has_device = node->device.speed > 0,
+                                         .threads = node->plan.threads,
+                                         .memory_bytes = budget.matrix_len,
+                                         .working_bytes = budget.working_len,
+                                         .probe_ns = (uint64_t)probe_ns}},
+           &budget.working_len_max, sizeof(uint64_t), sizeof(uint64_t));
+}
+
+static void on_welcome(struct model_node *node, const struct message *head)
+{
     uint8_t body[BODY_MAX];
     const size_t len =
         body_ready_encode(&(struct body_ready){.fingerprint = head->welcome.fingerprint}, body);
@@ -110,14 +123,13 @@ static void on_welcome(struct model_node *node, const struct message *head)
     node->run_id = head->run_id;
     answer(node, (struct message){.kind = MSG_ADDRESSES}, NULL, 0, 1); /* an empty list */
     answer(node, (struct message){.kind = MSG_READY}, body, len, len);
-    answer(node,
-           (struct message){.kind = MSG_CAPACITY,
-                            .capacity = {.has_device = node->device_speed > 0,
-                                         .threads = node->plan.threads,
-                                         .memory_bytes = budget.matrix_len,
-                                         .working_bytes = budget.working_len,
-                                         .probe_ns = (uint64_t)probe_ns}},
-           &budget.working_len_max, sizeof(uint64_t), sizeof(uint64_t));
+    send_capacity(node);
+}
+
+void model_node_lose_device(struct model_node *node)
+{
+    node->device.speed = 0;
+    send_capacity(node);
 }
 
 /* ---------- panels ---------- */
@@ -316,13 +328,28 @@ static void on_cancel(struct model_node *node, uint64_t serial)
         end_tile(node, tile, 0);
 }
 
+static bool uses_device(const struct model_node *node, const struct block *block)
+{
+    return node->device.speed > 0 && (block->is_ordered || block->op == BLOCK_SEARCH);
+}
+
+static double slice_ns(const struct model_node *node, const struct block *block)
+{
+    const double cpu_ns = block_cost(block) * node->plan.cost_ns;
+    const double panels_len = (double)(block_len(block, BLOCK_A) + block_len(block, BLOCK_B));
+
+    if (!uses_device(node, block))
+        return block->has_integers ? cpu_ns / node->integer_speed : cpu_ns;
+    return cpu_ns / node->device.speed + panels_len * node->device.byte_ns + node->device.launch_ns;
+}
+
 /* As on a real node, a job has one slice for each thread, and ends with the longest of them.  They
  * may belong to the same band, and the threads share a band's slices if there are too few. */
 static void start_job(struct model_node *node)
 {
     struct model_tile *tile;
     uint32_t threads = 0;
-    double cost = 0;
+    double longest_ns = 0;
     bool is_shared = true;
 
     TAILQ_FOREACH (tile, &node->tiles, link) {
@@ -333,11 +360,8 @@ static void start_job(struct model_node *node)
         node->is_computing = true;
         tile->computing = MIN(ready, node->plan.threads - threads);
         threads += (uint32_t)tile->computing;
-        const double cpu_speed = tile->block.has_integers ? node->integer_speed : 1;
-        const bool uses_device = tile->block.is_ordered && node->device_speed > 0;
-        const double speed = uses_device ? node->device_speed : cpu_speed;
-
-        cost = fmax(cost, block_cost(&tile->block) / speed);
+        node->device_slices += uses_device(node, &tile->block);
+        longest_ns = fmax(longest_ns, slice_ns(node, &tile->block));
         is_shared &= tile->block.is_band;
         if (threads == node->plan.threads)
             break;
@@ -346,7 +370,7 @@ static void start_job(struct model_node *node)
         return;
     const double share = is_shared ? (double)threads / node->plan.threads : 1;
     const double draw = (double)random_below(&node->random, JITTER_STEPS) / JITTER_STEPS;
-    const uint64_t busy_ns = (uint64_t)(cost * node->plan.cost_ns * (1 + node->jitter * draw));
+    const uint64_t busy_ns = (uint64_t)(longest_ns * (1 + node->jitter * draw));
     const struct happening end = {
         .kind = AT_COMPUTED, .node = node->idx, .head.progress.busy_ns = busy_ns};
     fabric_schedule(node->fabric, &end, node->fabric->now + (uint64_t)(share * (double)busy_ns));

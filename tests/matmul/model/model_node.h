@@ -14,13 +14,20 @@
 
 #include <sys/queue.h>
 
+/* It computes ordered products and searches. */
+struct model_device {
+    double speed;     /* of its arithmetic, over that of the node's CPU; 0: there is none */
+    double byte_ns;   /* of a thread, for each byte of a slice's panels: the bus, and rounding */
+    double launch_ns; /* likewise, for each slice */
+};
+
 /* The caller fills in the first group, and zeroes the rest. */
 struct model_node {
     struct fabric *fabric;
     uint32_t idx;
     struct node_plan plan; /* its cost_ns may change during the run */
     double integer_speed;  /* as in struct model_costs, but never 0 */
-    double device_speed;   /* 0: it has no device */
+    struct model_device device;
     double jitter;
     uint64_t random;
 
@@ -31,11 +38,14 @@ struct model_node {
     TAILQ_HEAD(, model_pull) pulls;    /* of other nodes, for panels that are not complete here */
     float seen[MATCH_BOUNDS_NONE + 1]; /* the first bound in each slot */
     bool is_computing;
+    uint64_t device_slices;
 };
 
 /* Sends JOIN. */
 void model_node_open(struct model_node *node);
 void model_node_close(struct model_node *node);
+
+void model_node_lose_device(struct model_node *node);
 
 /* Takes AT_NODE, AT_PULLED or AT_COMPUTED. */
 void model_node_on_happening(struct model_node *node, const struct happening *happening);
