@@ -9,9 +9,11 @@ Needs root and TUN; exits with 77 without.
 import csv
 import json
 import os
+import runpy
 import signal
 import subprocess
 import sys
+from unittest import mock
 
 from networks import LIMIT_S, ROOT, Yard, skip_without_tun
 
@@ -98,6 +100,7 @@ def study_refusals():
             (("--sweep", "delay=1ms", "--loss", "5"), "sweeps one setting"),
             (("--sweep", "profile=wan", "--profile", "lan"), "cannot be combined"),
             (("--sweep", "profile=lossy5,lossy20", "--link", "loss=1%"), "--link overrides all that differs"),
+            (("--grace", "-1"), "--grace -1: expected seconds"),
             (("--repeat", "0"), "expected at least 1"),
             (("--command", "true"), "expected NAME=LINE"),
             (("--metric", "("), "--metric (: missing )"),
@@ -158,6 +161,23 @@ def study_keeps_finished_runs():
         check((yard.path / "calls").read_text().split() == ["loss-1", "loss-1_2", "loss-2", "loss-2_2"], "what ran")
 
 
+def study_reports_commands_that_it_ended():
+    """Node 1 outlasts node 0 only in the second run."""
+    other = "case $STUDY_DIR in *-5) sleep 600;; esac"
+    words = ("--no-plot", "--loss", "0,5", "--grace", "3", "--", "true", "--", "sh", "-c", other)
+    with Yard() as yard:
+        said = finish(start(yard, *words), 0)
+        check("- Ended by the study: the command of node 1 in 1 of the runs, 3 s after node 0 had exited" in said, said)
+
+
+def study_prefers_the_engine_with_a_seed():
+    program = runpy.run_path(str(ROOT / "tools/netem/study"))
+    with mock.patch.multiple(program["nets"].kernel, has_netem=lambda: True, has_tool=lambda _: True):
+        for words, engine in ([], "ours"), (["--engine", "kernel"], "kernel"), (["--sweep", "delay=1ms"], "kernel"):
+            study = program["CommandStudy"](program["parse"](words), {"": [["true"]]})
+            check(study.engine == engine, f"{words}: {study.engine}")
+
+
 def study_of_an_earlier_release_continues():
     row = {"loss_percent": "0", "lost_percent": "0.00", "seconds": "9.000", "sent_mb": "1.000", "status": "0"}
     settings = {"--nodes": 2, "--link": "seed=0", "--engine": "ours", "the commands": "true"}
@@ -178,6 +198,8 @@ if __name__ == "__main__":
         study_refusals,
         study_compares,
         study_keeps_finished_runs,
+        study_reports_commands_that_it_ended,
+        study_prefers_the_engine_with_a_seed,
         study_of_an_earlier_release_continues,
     )
     main({case.__name__: case for case in cases})

@@ -19,6 +19,7 @@ from pathlib import Path
 
 from links import Failure
 
+GRACE = 10.0  # seconds that the other nodes have to end after the first one
 PATIENCE = 3.0  # seconds between SIGTERM and SIGKILL
 # Conda's Python has no wrappers for these. The numbers are the same on x86-64 and AArch64.
 _SYS_PIDFD_SEND_SIGNAL, _SYS_PIDFD_OPEN = 424, 434
@@ -31,6 +32,11 @@ def started(pid: int) -> int | None:
     except OSError:
         return None
     return None if fields[0] in b"ZX" else int(fields[19])
+
+
+def check_grace(seconds: float) -> None:
+    if not seconds >= 0:
+        raise Failure(f"--grace {seconds:g}: expected seconds, at least 0, or inf", 2)
 
 
 def split_commands(words: list[str]) -> tuple[list[str], list[list[str]]]:
