@@ -138,8 +138,15 @@ void service_update_listener_fd(struct service *service)
     readiness_set(&service->readiness, is_over || service->backlog_count > 0, false);
 }
 
+static bool is_lingering(const struct service *service)
+{
+    return !service->is_listening && service->open_count == 0 && !service->has_lingered;
+}
+
 void service_notify_all(struct rdt_socket *s)
 {
+    if (s->is_shutting_down && s->has_ended && !is_lingering(s->service))
+        s->has_shut_down = true;
     service_update_socket_fd(s);
     thread_notify_all(s->service->thread, &s->receivers);
     thread_notify_all(s->service->thread, &s->senders);
@@ -193,14 +200,9 @@ void service_shut_down(struct rdt_socket *s)
     service_notify_all(s);
 }
 
-static bool is_lingering(const struct service *service)
-{
-    return !service->is_listening && service->open_count == 0 && !service->has_lingered;
-}
-
 bool service_is_shut_down(const struct rdt_socket *s)
 {
-    return s->has_ended && !(s->is_shutting_down && is_lingering(s->service));
+    return s->is_shutting_down ? s->has_shut_down : s->has_ended;
 }
 
 static void unlist_deferring(struct rdt_socket *s)

@@ -48,6 +48,7 @@ struct rdt_socket {
     int error;             /* what calls return; set when the connection ends or is aborted */
     bool is_dialling;      /* it has no connection yet, and may still get one */
     bool is_shutting_down; /* rdt_socket_shutdown was called, and no abort since */
+    bool has_shut_down;    /* that is complete, even if the port begins to linger later */
     bool is_refused;       /* the endpoint has refused a message, and has not had capacity since */
     bool has_ended;        /* the endpoint no longer refers to the socket */
     bool has_undelivered;
@@ -137,7 +138,7 @@ void service_shut_down(struct rdt_socket *s);
 /* Whether a shutdown has nothing left to wait for. */
 bool service_is_shut_down(const struct rdt_socket *s);
 
-/* Brings the descriptor up to date, and wakes every thread that waits on the socket. */
+/* Notices the end of a shutdown, updates the descriptor, and wakes all that wait on the socket. */
 void service_notify_all(struct rdt_socket *s);
 
 /* Aborts, waits until the endpoint has returned the socket's buffers, and frees the socket. */

@@ -46,7 +46,9 @@ a message is queued. After that, *rdt_socket_close*() does not wait.
 Do the same with a connection that has ended or that you have aborted, because
 the last close on a port otherwise lingers for up to 2 s. A shutdown lasts as
 long as a live peer does not read; to give up, abort the socket and continue.
-*rdt_listener_close*() lingers too if none of its sockets is left.
+*rdt_listener_close*() lingers too if none of its sockets is left. If you close
+a listener between the end of a shutdown and that socket's close, the latter may
+linger instead.
 
 In the child of a fork, an inherited descriptor shows the state of the parent's
 object. Closing the object there closes only the child's copy.

@@ -249,6 +249,22 @@ START_TEST(poll__a_shutdown_includes_the_lingering)
 }
 END_TEST
 
+/* The port begins to linger then.  If it is idle, nothing would end a new wait for that. */
+START_TEST(poll__a_shutdown_stays_complete_when_the_listener_closes)
+{
+    start();
+    ck_assert_int_eq(rdt_socket_shutdown(server, RDT_FOREVER), 0);
+    ck_assert_int_eq(rdt_socket_close(client, RDT_FOREVER), 0);
+    client = NULL;
+    rdt_listener_close(listener);
+    listener = NULL;
+    ck_assert_int_eq(rdt_socket_shutdown(server, 0), 0);
+    ck_assert_int_eq(state_of(rdt_socket_fd(server)), POLLIN | POLLOUT);
+    ck_assert_int_eq(rdt_socket_close(server, RDT_FOREVER), 0);
+    server = NULL;
+}
+END_TEST
+
 /* By number, by name, and with TCP allowed. */
 START_TEST(poll__a_loop_dials_sends_and_closes)
 {
@@ -622,6 +638,7 @@ int main(void)
     tcase_add_test(tcase, poll__a_shutdown_continues_in_the_background);
     tcase_add_loop_test(tcase, poll__a_shutdown_that_either_side_aborts_reports_the_loss, 0, 2);
     tcase_add_test(tcase, poll__a_shutdown_includes_the_lingering);
+    tcase_add_test(tcase, poll__a_shutdown_stays_complete_when_the_listener_closes);
     tcase_add_loop_test(tcase, poll__a_loop_dials_sends_and_closes, 0, 3);
     tcase_add_loop_test(tcase, poll__a_dial_is_not_ready_until_it_ends, 0, 4);
     tcase_add_test(tcase, poll__a_failed_dial_is_ready_and_explained);
