@@ -18,7 +18,6 @@ static struct series_step plan_step(const struct local_steps *steps,
                                .optim = *configured,
                                .number = steps->age + ahead + 1};
 
-    step.proximal = (float)(steps->proximal * step.batch.count);
     if (steps->sharers > 0)
         optimizer_share_batch(&step.optim, steps->sharers);
     step.optim.lr = nn_optim_rate(&step.optim, step.step + 1);
@@ -36,7 +35,6 @@ static struct series plan_series(struct local_steps *steps, const struct backend
     const uint32_t most = backends_series_max(backends), left = steps->work.steps - steps->taken;
     struct series series = {.weights = steps->weights,
                             .state = steps->state,
-                            .anchor = steps->proximal > 0 ? steps->anchor : NULL,
                             .tag = &steps->tag,
                             .gradient = steps->gradient,
                             .steps = backends->steps};
@@ -54,7 +52,7 @@ int local_steps_run(struct local_steps *steps, struct backends *backends, uint64
 {
     assert(steps->per_steps > 0);
     for (uint64_t used = 0; used < samples && steps->taken < steps->work.steps;) {
-        if (!steps->sum.finite || (steps->cancelled && *steps->cancelled))
+        if (!steps->sum.finite)
             break;
         const struct series series = plan_series(steps, backends, samples - used);
         uint32_t taken;

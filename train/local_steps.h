@@ -15,7 +15,7 @@ struct backends;
 struct mode;
 
 /* Pointers are borrowed.  Members that are not named start as zero.  Between calls, nothing else
- * may change the weights, the state or the anchor. */
+ * may change the weights or the state. */
 struct local_steps {
     float *weights, *gradient; /* (parameters) */
     float *state;              /* (optimizer vectors, parameters) */
@@ -27,10 +27,6 @@ struct local_steps {
     uint64_t batches, per_steps;
     uint32_t sharers;        /* workers for which optimizer_share_batch adapts it; 0: it does not */
     const struct mode *mode; /* whose rule adapts that optimizer; NULL: none does */
-
-    const float *anchor;
-    double proximal; /* adds half this times the squared distance from `anchor` to the loss */
-    const atomic_bool *cancelled; /* once it is set, the remaining steps are skipped; may be NULL */
 
     struct copy_tag tag;
     uint32_t taken;

@@ -67,10 +67,8 @@ static int open_state(struct replica *replica)
 int replica_open(struct replica **out, const struct replica_config *config, struct nn_error *error)
 {
     const size_t parameters = nn_model_parameters(config->leaves.model);
-    const struct device_backend_config device = {.leaves = config->leaves,
-                                                 .trains =
-                                                     config->purpose != REPLICA_ONLY_EVALUATES,
-                                                 .has_anchor = config->is_proximal};
+    const struct device_backend_config device = {
+        .leaves = config->leaves, .trains = config->purpose != REPLICA_ONLY_EVALUATES};
     struct replica *replica = calloc(1, sizeof *replica);
 
     if (!replica)
@@ -408,7 +406,6 @@ int replica_local_steps(struct replica *replica, struct local_steps *steps, uint
 void replica_sum_rounds(struct replica *replica, const struct rounds_work *work, float *ways,
                         struct leaves_sum *sum)
 {
-    assert(work->proximal <= 0 || replica->config.is_proximal);
     replica->next_bucket = 0;
     rounds_sum(replica->rounds, work, ways, sum);
 }

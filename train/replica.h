@@ -32,7 +32,6 @@ struct replica_config {
     struct leaves_config leaves;
     struct nn_optim update; /* applied to the sum of a step; in rounds, the outer optimizer */
     bool keeps_best;        /* the state has a vector for the best weights */
-    bool is_proximal;       /* its rounds have a proximal term */
     struct device_choice device;
     const _Atomic bool *is_stopping; /* once set, a named device stops opening; may be NULL */
     bool

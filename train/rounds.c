@@ -96,27 +96,22 @@ static void way_of(const float *restrict from, const float *restrict to, uint64_
 static void one_worker(struct rounds *rounds, const struct rounds_work *work, float *way,
                        struct leaves_sum *sum)
 {
+    const struct schedule *schedule = &rounds->config->schedule;
     struct local_steps steps = {.weights = rounds->weights,
                                 .gradient = rounds->grad,
                                 .state = rounds->state,
                                 .batches = 1,
                                 .per_steps = 1,
-                                .anchor = work->weights,
-                                .proximal = work->proximal,
-                                .cancelled = work->cancelled,
+                                .epoch = schedule_step(schedule, work->round).epoch,
+                                .work = schedule_work(schedule, work->round, work->span.first),
                                 .sum = {.finite = true, .bad = work->span.first}};
 
     memcpy(rounds->weights, work->weights, rounds->parameters * sizeof *rounds->weights);
     memset(rounds->state, 0,
            rounds->parameters * nn_optim_vectors(&rounds->config->optim) * sizeof *rounds->state);
-    for (uint64_t round = work->round; round <= work->round + work->extra_rounds; round++) {
-        steps.epoch = schedule_step(&rounds->config->schedule, round).epoch + work->epoch_offset;
-        steps.work = schedule_work(&rounds->config->schedule, round, work->span.first);
-        steps.taken = 0;
-        const int err = local_steps_run(&steps, rounds->backends, UINT64_MAX);
+    const int err = local_steps_run(&steps, rounds->backends, UINT64_MAX);
 
-        assert(err == 0); /* rounds_open has reserved the memory */
-    }
+    assert(err == 0); /* rounds_open has reserved the memory */
     *sum = steps.sum;
     way_of(work->weights, rounds->weights, sum->samples, rounds->parameters, way);
     sum->finite = sum->finite && nn_all_finite(way, rounds->parameters);

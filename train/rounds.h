@@ -30,12 +30,6 @@ struct rounds_work {
     const float *weights;
     uint64_t round;
     struct span span; /* virtual workers: a subtree of the round's tree */
-
-    /* For a federated node; otherwise zero. */
-    uint32_t extra_rounds; /* to continue through without averaging */
-    uint32_t epoch_offset; /* selects a different order of the samples */
-    double proximal;       /* this and the next as in struct local_steps */
-    const atomic_bool *cancelled;
 };
 
 /* The sum of the ways of a subtree. */

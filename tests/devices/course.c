@@ -28,7 +28,6 @@ struct replica_config course_config(const struct problem *problem, const char *d
     struct nn_error error;
 
     config.leaves.test = problem->train;
-    config.is_proximal = problem->schedule.workers > 0;
     ck_assert_int_eq(device_choice_parse(&config.device, device, &error), 0);
     return config;
 }
@@ -163,8 +162,7 @@ static void note_own_weights(struct replica *replica, uint64_t *story)
     note(story, outputs, sizeof outputs);
     note_result(story, &result);
     if (replica_settings(replica)->schedule.workers > 0) {
-        const struct rounds_work rounds = {
-            .weights = weights, .span = {0, 1}, .extra_rounds = 1, .proximal = 0.5};
+        const struct rounds_work rounds = {.weights = weights, .span = {0, 1}};
 
         replica_sum_rounds(replica, &rounds, grad, &sum);
         note(story, grad, len);

@@ -16,7 +16,6 @@ struct series_step {
     struct slice batch;
     struct nn_optim optim;
     uint64_t number; /* the `step` of nn_optim_apply */
-    float proximal;  /* first adds this times (weight - anchor) to the trained gradients */
 
     /* Results. */
     struct leaves_sum sum;
@@ -27,8 +26,7 @@ struct series_step {
 struct series {
     float *weights;
     float *state;         /* (optimizer vectors, parameters) */
-    const float *anchor;  /* NULL: no step has a proximal term */
-    struct copy_tag *tag; /* of those three */
+    struct copy_tag *tag; /* of those two */
     float *gradient;      /* (parameters), for the back end's own use */
     struct series_step *steps;
     uint32_t count;

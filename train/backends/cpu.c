@@ -38,17 +38,6 @@ static void advance(struct backend *backend, size_t first, struct leaves_sum *su
     cpu->speed.measured_ns += cpu->busy_ns;
 }
 
-/* FedProx (Li et al. 2020).  Running statistics are not learned, so they are left out. */
-static void add_proximal(const struct nn_model *model, const struct series *series, float factor)
-{
-    for (uint32_t idx = 0; idx < nn_model_tensors(model); idx++) {
-        const struct nn_tensor tensor = nn_model_tensor(model, idx);
-
-        for (size_t i = tensor.offset; !tensor.moving && i < tensor.offset + tensor.count; i++)
-            series->gradient[i] += factor * (series->weights[i] - series->anchor[i]);
-    }
-}
-
 /* The CPU gains nothing from knowing later steps, so it takes one. */
 static int train(struct backend *backend, const struct series *series, uint32_t *taken)
 {
@@ -64,8 +53,6 @@ static int train(struct backend *backend, const struct series *series, uint32_t 
     if (begin(backend, &work, &series->gradient) < 0)
         return NN_ENOMEM;
     advance(backend, 0, &step->sum);
-    if (series->anchor)
-        add_proximal(config->model, series, step->proximal);
     update_apply(cpu->leaves, &step->optim,
                  (struct nn_update){.step = step->number,
                                     .samples = step->batch.count,

@@ -75,8 +75,6 @@ static int store_all(struct device_backend *device, const struct series *series)
     for (uint32_t i = 0; err == 0 && i < device->vectors; i++)
         err = nn_executor_store(device->executor, state_vector(i),
                                 series->state + i * device->parameters);
-    if (err == 0 && series->anchor)
-        err = nn_executor_store(device->executor, NN_ANCHOR, series->anchor);
     device->copy = COPY_ALL;
     return err;
 }
@@ -167,7 +165,6 @@ static void describe_steps(struct device_backend *device, const struct series *s
                                        .count = step->batch.count},
                              .optim = step->optim,
                              .number = step->number,
-                             .proximal = step->proximal,
                              .results = device->results + (size_t)i * device->pieces_max,
                              .hash = series->wants_hashes ? &step->hash : NULL};
     }
@@ -276,7 +273,6 @@ static int measure_series(struct device_backend *device)
     struct series_step steps[TIMED_STEPS];
     const struct series series = {.weights = device->arriving,
                                   .state = device->arriving + device->parameters,
-                                  .anchor = device->config.has_anchor ? device->arriving : NULL,
                                   .steps = steps,
                                   .count = min32(is_slow ? 1 : TIMED_STEPS, device->steps_max),
                                   .wants_hashes = config->schedule.workers == 0};
@@ -338,8 +334,7 @@ static int open_executor(struct device_backend *device, struct nn_error *error)
         .leaf = leaves->schedule.leaf,
         .batch_max = device->config.trains ? schedule_gradient_max(&leaves->schedule) : 0,
         .test_leaf = SCHEDULE_EVAL_LEAF,
-        .vectors = device->vectors,
-        .has_anchor = device->config.has_anchor};
+        .vectors = device->vectors};
 
     return nn_executor_open(&device->executor, device->chosen.device, &config, error);
 }

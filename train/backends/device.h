@@ -17,7 +17,6 @@
 struct device_backend_config {
     struct leaves_config leaves; /* its `optim` has the kind that every series will have */
     bool trains;                 /* otherwise it only evaluates */
-    bool has_anchor;             /* a series may have one */
 };
 
 enum { DEVICE_SERIES_MAX = 2048 }; /* steps */
