@@ -302,6 +302,8 @@ void trainer_take(struct trainer *t, const struct gradwire_task *task, uint64_t 
 static void work_on_sweep(struct trainer *t)
 {
     const double flops = t->rounds.rule.flops;
+
+    t->is_timing_merge = t->sweep.kind == SWEEP_MERGE;
     const enum sweep_kind completed = sweep_work(&t->sweep, &t->rounds);
 
     t->is_timing_rule = t->rounds.rule.flops > flops;
@@ -829,7 +831,8 @@ enum trainer_result trainer_poll(struct trainer *t, struct gradwire_task *task, 
     *task = (struct gradwire_task){.size = task->size, .file = -1};
     t->deadline_ns = UINT64_MAX;
     t->rounds.rule.spent_ns += t->is_timing_rule ? (double)(now_ns - t->task_ns) : 0;
-    t->is_timing_rule = false;
+    t->round_cpu_ns += t->is_timing_merge ? now_ns - t->task_ns : 0;
+    t->is_timing_rule = t->is_timing_merge = false;
     const enum trainer_result result = resume_or_choose(t, task, now_ns);
 
     t->task = result == TRAINER_TASK ? task->kind : GRADWIRE_TASK_NONE;

@@ -184,7 +184,8 @@ struct trainer {
 
     struct elastic_times times;
     struct timing timing;
-    bool is_timing_rule; /* the work since `task_ns` has applied the merge rule */
+    bool is_timing_merge; /* the work since `task_ns` was part of a round's merge */
+    bool is_timing_rule;  /* and has applied the merge rule */
     uint64_t step_overhead_ns, round_cpu_ns; /* since the last STEP; merging since the last offer */
     uint64_t compute_ns, overhead_ns;        /* in all */
     uint64_t unapplied_compute_ns;           /* of micro-batches that are in no entry yet */
