@@ -136,7 +136,7 @@ torch_test(elastic_recovery_short FILE test_elastic_recovery.py
   ARGS Recovery.test_a_resumed_run_takes_no_rounds_again LABELS pytorch imports_torch)
 torch_test(elastic_recovery LABELS integration)
 torch_test(plain_loop_short FILE test_plain_loop.py ARGS Quick LABELS pytorch imports_torch)
-torch_test(plain_loop ARGS Many Trials WholeLosses LABELS integration versions imports_torch)
+torch_test(plain_loop ARGS Many Trials TrialsInGroups WholeLosses LABELS integration versions imports_torch)
 torch_test(numpy_elastic_libraries FILE test_numpy_elastic.py ARGS Libraries LABELS integration)
 torch_test(elastic_workers LABELS integration versions)
 torch_test(elastic_comparison LABELS integration)

@@ -66,6 +66,19 @@ OBSCURE_LOSSES = (
     "divided by a mask's mean",
     "normalized mask",
     "norm of order 1",
+    "weights by their sum",
+    "weights by their mean",
+    "weights divided in place",
+)
+# The graph lacks the statistics of the batch that these use.
+NORMALIZING_LOSSES = (
+    "standardized targets",
+    "targets by their maximum",
+    "targets by a Python number",
+    "column centered in place",
+    "outputs by their spread",
+    "logits less the batch's prior",
+    "ranks as labels",
 )
 COUPLED_LOSSES = ("hard examples", "classes of the batch", "positives of the batch")
 # Likewise. These add up in most small batches, or nearly so.
@@ -109,7 +122,7 @@ class Job(NamedTuple):
     weights: dict[str, np.ndarray]
 
     def may_be_refused(self):
-        is_doubtful = self.loss in DOUBTFUL_LOSSES + COUPLED_LOSSES + SUBTLE_LOSSES
+        is_doubtful = self.loss in DOUBTFUL_LOSSES + COUPLED_LOSSES + SUBTLE_LOSSES + NORMALIZING_LOSSES
         is_doubtful |= self.change in DOUBTFUL_CHANGES
         decays_a_sum = self.change == "decay" and (self.reduction == "sum" or self.loss in SUMS)
         return is_doubtful or decays_a_sum or self.length_error != 0

@@ -28,6 +28,7 @@ from plain_loop_cases import (
     HIDDEN,
     IGNORED,
     LOSSES,
+    NORMALIZING_LOSSES,
     OBSCURE_LOSSES,
     SUBTLE_LOSSES,
     UNCOUNTED_LOSSES,
@@ -53,6 +54,12 @@ def filled(losses):
     return vector
 
 
+def centered_in_place(values):
+    values = values.clone()
+    values[:, 0] = values[:, 0] - values[:, 0].mean()
+    return values
+
+
 def loss_of(job, outputs, targets, parameters=()):
     """Split takes one tensor of targets, so that has the labels and then the values."""
     tokens, values = targets[:, :2].long(), targets[:, 2:]
@@ -65,6 +72,10 @@ def loss_of(job, outputs, targets, parameters=()):
     learned = parameters[-1].exp() if parameters else 2
     rows, errors, is_positive = squares.mean(1), (outputs - values).abs(), values[:, 0] > 0
     positives, limit = is_positive.float().mean(), 0.2 * errors.max().detach()
+    entropies, sample_weights = (
+        functional.cross_entropy(outputs, values.argmax(1), reduction="none"),
+        values[:, 1].exp(),
+    )
     losses = {
         "cross entropy": lambda: cross_entropy(outputs, labels, **reduced),
         "tokens": lambda: cross_entropy(torch.stack([outputs, -outputs], 2), tokens, **reduced),
@@ -122,6 +133,18 @@ def loss_of(job, outputs, targets, parameters=()):
         "divided by a mask's mean": lambda: (squares * mask / mask.float().mean().clamp(min=1e-9)).mean(),
         "normalized mask": lambda: (squares * (mask / mask.sum().clamp(min=1))).sum(),
         "norm of order 1": lambda: torch.norm(outputs - values, 1),
+        "weights by their sum": lambda: (entropies * (sample_weights / sample_weights.sum())).sum(),
+        "weights by their mean": lambda: (entropies * (sample_weights / sample_weights.mean())).mean(),
+        "weights divided in place": lambda: (entropies * sample_weights.div_(sample_weights.sum() + 1e-8)).sum(),
+        "standardized targets": lambda: functional.mse_loss(outputs, (values - values.mean(0)) / values.std(0)),
+        "targets by their maximum": lambda: (outputs - values / values.abs().max()).square().mean(),
+        "targets by a Python number": lambda: functional.l1_loss(outputs, values / (values.std().item() + 1e-8)),
+        "column centered in place": lambda: functional.mse_loss(outputs, centered_in_place(values)),
+        "outputs by their spread": lambda: functional.mse_loss(outputs / outputs.detach().std(), values),
+        "logits less the batch's prior": lambda: functional.cross_entropy(
+            outputs - values.softmax(1).mean(dim=0).log(), values.argmax(1)
+        ),
+        "ranks as labels": lambda: functional.cross_entropy(outputs, values[:, 0].argsort().argsort() % CLASSES),
         "share of positives": lambda: (rows * (0.01 + torch.where(is_positive, 1 - positives, positives))).mean(),
         "mean of classes": lambda: torch.stack([rows[is_positive == c].mean() for c in is_positive.unique()]).mean(),
         "divided by positives": lambda: rows.sum() / is_positive.sum().clamp(min=1),
@@ -300,16 +323,14 @@ class Case(GroupCase):
         jobs = [indexed(generate(seed))._replace(change=None) for seed in seeds]
         self.check(split, jobs, functools.partial(plain_loop, has_penalty=False), may_refuse=lambda _: False)
 
-    def check_group(self, seeds):
+    def check_group(self, jobs, may_refuse=Job.may_be_refused):
         def in_group(job):
             address = self.coordinator(2)
             first, second = (Child(self, elastic, job, mode="sync", join=address) for _ in range(2))
             torch.testing.assert_close(first.result(), second.result(), rtol=0, atol=0)
             return first.result()
 
-        jobs = [indexed(generate(seed))._replace(saved=None) for seed in seeds]
-        accepted = [job for job in jobs if not job.may_be_refused()]
-        self.check(in_group, accepted, lambda job: Child(self, plain_loop, job).result())
+        self.check(in_group, jobs, lambda job: Child(self, plain_loop, job).result(), may_refuse)
 
 
 class Quick(Case):
@@ -405,6 +426,30 @@ class Trials(Case):
     def test_losses_that_add_up_in_most_small_batches(self):
         jobs = [with_rare_positives(size, loss, size) for loss in SUBTLE_LOSSES for size in (1, 4, 8)]
         self.check(elastic, jobs + [job._replace(source="stream") for job in jobs[1:12:3]])
+
+    @forked
+    def test_values_that_are_normalized_by_batch(self):
+        job = indexed(generate(1))._replace(saved=None, change=None, batch=12)
+        job = job._replace(inputs=job.inputs[:12], labels=job.labels[:12], values=job.values[:12])
+        self.check(
+            elastic, [job._replace(loss=loss, micro_batch=size) for loss in NORMALIZING_LOSSES for size in (2, 6)]
+        )
+
+        model = network()
+        model.register_forward_pre_hook(lambda _, inputs: inputs[0] - inputs[0].mean(0))
+        self.assertRaisesRegex(InputError, "normalized by batch", self.train, lambda x: x.square().mean(), model)
+
+    @forked
+    def test_metrics_and_statistics_of_each_sample_raise_no_doubt(self):
+        total = torch.zeros(())
+
+        def loss(outputs):
+            targets = torch.randn_like(outputs)
+            total.add_((outputs > 0).float().mean() + outputs.detach().std().item())
+            return functional.mse_loss(outputs, (targets - targets.mean(1, keepdim=True)).max(targets))
+
+        self.assertEqual(self.train(loss)[1], [6, 6])
+        self.assertFalse(torch.overrides.has_torch_function([total]))
 
     @forked
     def test_an_embedding_that_counts_its_indices(self):
@@ -533,6 +578,21 @@ class Many(Case):
         self.check(compiled, [job._replace(reduction="sum"), *(job._replace(loss=loss) for loss in hidden)])
 
     @forked
+    def test_looking_for_statistics_compiles_nothing_twice(self):
+        job = indexed(generate(0))._replace(loss="squared error", saved=None, change=None, batch=12, micro_batch=4)
+        job, graphs = job._replace(inputs=job.inputs[:12], labels=job.labels[:12], values=job.values[:12]), []
+
+        def train(job):
+            model = network(job.weights)
+            model.compile(backend=lambda graph, _: graphs.append(graph) or graph, fullgraph=True)
+            with mock.patch.dict(globals(), network=lambda _: model):
+                return elastic(job)
+
+        self.check(train, [job])
+        self.assertEqual(len(graphs), 1)
+        self.check(train, [job._replace(loss="weights by their sum")])
+
+    @forked
     def test_an_axis_may_have_the_size_of_a_micro_batch(self):
         job = indexed(generate(0))._replace(saved=None, change=None, batch=11)
         jobs = [job._replace(loss=loss, micro_batch=size) for loss in LOSSES + DOUBTFUL_LOSSES for size in (1, CLASSES)]
@@ -540,7 +600,26 @@ class Many(Case):
         self.check(split, jobs, functools.partial(plain_loop, has_penalty=False))
 
     def test_a_group(self):
-        self.check_group(range(2 * ROUND))
+        jobs = [indexed(generate(seed))._replace(saved=None) for seed in range(2 * ROUND)]
+        self.check_group([job for job in jobs if not job.may_be_refused()])
+
+
+class TrialsInGroups(Case):
+    JOB = indexed(generate(0))._replace(saved=None, change=None, batch=12, micro_batch=4)
+
+    def test_each_member_finds_the_weighting(self):
+        losses = ("weights by their sum", "counted in Python", "scaled sum")
+        self.check_group([self.JOB._replace(loss=loss) for loss in losses])
+
+    def test_a_whole_batch_may_be_normalized(self):
+        job = self.JOB._replace(loss="targets by their maximum")
+        self.check_group([job._replace(micro_batch=size) for size in (None, 12)], may_refuse=lambda _: False)
+
+    def test_each_member_refuses(self):
+        for loss in ("standardized targets", "in-batch negatives"):
+            job, address = self.JOB._replace(loss=loss), self.coordinator(2)
+            for member in [Child(self, elastic, job, mode="sync", join=address) for _ in range(2)]:
+                self.assertRaisesRegex(InputError, "in a trial", member.result)
 
 
 if __name__ == "__main__":

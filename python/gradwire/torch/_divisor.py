@@ -55,6 +55,7 @@ _UNEVEN = "the loss adds means over different things, such as weighted or ignore
 class Weighting(enum.Enum):
     """How the losses of micro-batches make up that of their batch."""
 
+    NORMALIZED = enum.auto()  # a mean, weighted by the sum of the weights that the script normalizes: `w / w.sum()`
     DIVISORS = enum.auto()  # a mean, weighted by what the script has divided a sum by, even if that is a plain number
     COUNTS = enum.auto()  # a mean, weighted by the counts that the graph shows
     SAMPLES = enum.auto()  # a mean, weighted by the samples
@@ -159,6 +160,7 @@ class Divisors:
         self._doubts: dict[tuple[Any, ...], frozenset[str]] = {}  # by the outline of a loss
         self._coupling = ""  # an objection that a node below the terms has raised
         self.rounds_coarsely = False
+        self.uses_statistics = False  # of a batch, which the graph does not show. The caller sets it.
         self.begin(1, 1)
 
     def begin(self, samples: int, batch: int) -> None:
@@ -170,6 +172,7 @@ class Divisors:
         self._has_factor = False  # The script has multiplied, divided, weighted or limited a term, or its samples.
         self._masks: list[Tensor] = []  # by which the script has multiplied the values just before it reduced them
         self.loss_weights: list[Tensor] = []  # those that loss functions were given
+        self.normalized_sums: list[Download] = []  # The caller sets these too.
         self.passes = 0
         self.doubt: frozenset[str] = frozenset()  # the kinds of nodes in a doubtful loss's graph, which identify it
 
@@ -214,7 +217,7 @@ class Divisors:
     def _find_doubt(self, start: Node, terms: list[_Term]) -> frozenset[str]:
         """Only the first loss with these terms has its whole graph read."""
         kinds = frozenset(term.kind for term in terms)
-        outline = self._samples, self._has_factor, len(terms), kinds
+        outline = self._samples, self._has_factor, self.uses_statistics, len(terms), kinds
         if outline not in self._doubts:
             nodes, seen = [start], {start}
             for node in nodes:  # The list grows meanwhile.
@@ -228,7 +231,7 @@ class Divisors:
                 self._coupling = BY_FREQUENCY
             # A layer may get constants in place of samples. Beside a sum, such a term is added for each micro-batch.
             is_doubtful = self._has_factor or _Kind.UNKNOWN in kinds or (_Kind.SUM in kinds and len(terms) > 1)
-            is_doubtful = is_doubtful or any(map(self._may_mix_samples, nodes))
+            is_doubtful = is_doubtful or self.uses_statistics or any(map(self._may_mix_samples, nodes))
             is_empty = kinds <= {_Kind.ZERO, _Kind.PENALTY}
             self._doubts[outline] = frozenset(map(_name, nodes) if is_doubtful and not is_empty else ())
         return self._doubts[outline]
@@ -492,6 +495,9 @@ class Divisors:
             return Divisor(objection=_COUPLED if _Kind.COUPLED in kinds else _PENALIZED)
         if self._coupling:
             return Divisor(objection=self._coupling)
+        if weighting == Weighting.NORMALIZED:
+            total = sum(float(each.result()) for each in self.normalized_sums)
+            return Divisor(total) if self.normalized_sums and total >= 0 else Divisor(objection=_SCALED)
         if weighting == Weighting.MASK:
             return Divisor(sum(int((mask > 0).sum()) for mask in self._masks), objection="" if self._masks else _SCALED)
         if weighting == Weighting.SAMPLES:

@@ -202,6 +202,23 @@ def is_rounded_coarsely(node: Any) -> bool:
     return any(each.dtype.itemsize < 4 or each.device.type != "cpu" for each in results if each.shape)
 
 
+def remove_function_mode(mode: Any) -> None:
+    """Takes it off this thread's stack, even if the script has entered other modes since."""
+    stack, pop, push = (_need("reading a loss", f"torch.overrides:{name}")
+                        for name in ("_get_current_function_mode_stack", "_pop_mode", "_push_mode"))
+    later = []
+    while mode in stack():
+        later.append(pop())
+    for each in reversed(later[:-1]):
+        push(each)
+
+
+def uses_compiler() -> bool:
+    """Whether this process has given anything to torch.compile."""
+    backends = getattr(sys.modules.get("torch._dynamo.eval_frame"), "cached_backends", {})
+    return any(map(callable, backends.values()))
+
+
 def compiled_backward(node_type: type) -> Any:
     """The FX graph of the backward pass, if torch.compile has made that type of autograd node, or else None."""
     lazy = getattr(getattr(node_type, "_forward_cls", None), "_lazy_backward_info", None)

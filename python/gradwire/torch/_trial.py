@@ -29,8 +29,8 @@ _NOISE_SETTING = re.compile(r"drop|jitter|noise|mask_\w+_prob")
 _RANDOM_LAYER = re.compile(r"Drop|Stochastic")  # these call their rate `p`
 _MISMATCH = (
     "in a trial, the loss gave a different gradient for a few samples together than for two parts of them, as with "
-    "in-batch negatives, weights or thresholds from the batch, a ratio, a mean over padding, or a divisor with an "
-    "offset or a minimum"
+    "in-batch negatives, weights or thresholds from the batch, values that are normalized by batch, a ratio, a mean "
+    "over padding, or a divisor with an offset or a minimum"
 )
 _CHANGING_WEIGHTS = "the loss has weights that depend on the batch, as those from its numbers of each class do"
 
@@ -92,6 +92,7 @@ class Trial:
         self._misses = dict.fromkeys([Weighting.SAMPLES, Weighting.SUM] if is_hidden else Weighting, 0)
         self._divides_by_samples = True  # in every attempt so far
         self._has_gradients = False  # in all runs of some attempt
+        self._had_finite_whole = self._had_finite_parts = False  # in some attempt
         self.terms_counts: set[int] = set()  # of the whole's loss in the attempts
         self.is_random = False  # so much that further attempts would show nothing
         self.weighting: Weighting | None = None  # None if the trial cannot tell
@@ -100,6 +101,10 @@ class Trial:
     @property
     def needs_other_samples(self) -> bool:
         return not (self._has_gradients and 0 in self._misses.values())
+
+    @property
+    def needs_larger_parts(self) -> bool:
+        return self._had_finite_whole and not self._had_finite_parts
 
     @property
     def may_be_sum(self) -> bool:
@@ -119,8 +124,9 @@ class Trial:
         whole, *counts = (reading.result(weighting).value or 0 for reading in self._readings[:3])
         if weighting == Weighting.DIVISORS:
             self._divides_by_samples &= counts == self._sizes
-            if not math.isclose(whole, sum(counts), rel_tol=1e-4):  # A count adds up, unlike a constant.
-                return [0, 0]
+        adds_up = math.isclose(whole, sum(counts), rel_tol=1e-4)  # A count does, unlike a constant.
+        if weighting in (Weighting.DIVISORS, Weighting.NORMALIZED) and not adds_up:
+            return [0, 0]
         return [count / (sum(counts) or 1) for count in counts]
 
     def _errors(self, noise: float) -> dict[Weighting, float]:
@@ -140,7 +146,9 @@ class Trial:
         for index in range(len(self.spans)):
             yield index, 0
         self.terms_counts.add(self._readings[0].terms_count)
+        self._had_finite_whole |= bool(self._gradients[0].isfinite().all())
         if all(gradient.isfinite().all() for gradient in self._gradients):  # A part may have nothing to average.
+            self._had_finite_parts = True
             tolerance, clear_error = _NARROW_ERRORS if self._readings[0].rounds_coarsely else _ERRORS
             clear_error = clear_error if self._has_layers else tolerance
             errors = self._errors(noise=0)

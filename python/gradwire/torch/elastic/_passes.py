@@ -17,8 +17,9 @@ import torch
 from torch import Tensor, nn
 
 from .._divisor import Divisor, Divisors, Weighting
-from .._internals import never_compiled, version_of
+from .._internals import never_compiled, uses_compiler, version_of
 from .._staging import Download, has_streams
+from ._batch_statistics import BatchStatistics
 
 
 def find_weighted_loss(model: nn.Module) -> str | None:
@@ -52,6 +53,8 @@ class Passes:
         self._thread: int | None = None  # whose passes are read
         self.downloads_loss = False  # until `stop`
         self._early: _EarlyLoss | None = None  # of the latest pass
+        self._statistics: BatchStatistics | None = None  # while it follows the script's operations
+        self.needs_statistics = False  # for the count of each micro-batch
         self.begin_loop(has_costs=False)
 
     @contextlib.contextmanager
@@ -62,6 +65,7 @@ class Passes:
             yield
         finally:
             torch.autograd.backward = self._original
+            self.end_body()
 
     def _backward(self, tensors: Any, *arguments: Any, **options: Any) -> None:
         if self.downloads_loss and _is_number_on_device(tensors):
@@ -70,6 +74,9 @@ class Passes:
         if self._thread != threading.get_ident():
             self._original(tensors, *arguments, **options)
             return
+        if self._statistics:
+            self._reading.uses_statistics |= self._statistics.are_used
+            self._reading.normalized_sums = list(self._statistics.normalized_sums)
         for loss in tensors if isinstance(tensors, list | tuple) else [tensors]:
             if isinstance(loss, Tensor):
                 self._reading.add(loss, has_loss_scale=self._has_loss_scale)
@@ -81,15 +88,27 @@ class Passes:
 
     def begin_loop(self, *, has_costs: bool) -> None:
         self._of_loop = self._reading = Divisors()
-        self._has_costs = has_costs
+        self._has_costs, self._is_first = has_costs, True
 
     def watch(self, samples: int, batch: int, reading: Divisors | None = None) -> None:
         """A trial brings its own `reading`, so that the loop's does not learn from it."""
+        self.end_body()
         self._reading = reading or self._of_loop
         self._reading.begin(samples, batch)
         self._thread = threading.get_ident()
+        # Compiled code would be compiled once with and once without that mode. A trial compiles nothing.
+        if reading or self.needs_statistics or (self._is_first and not uses_compiler()):
+            self._statistics = BatchStatistics(samples)
+
+    def end_body(self) -> None:
+        """Call it before any work on the script's gradients. The reading stays."""
+        if self._statistics:
+            self._statistics.stop()
+            self._statistics = None
+            self._is_first &= not self.has_read
 
     def stop(self) -> None:
+        self.end_body()
         self._thread = self._early = None
         self.downloads_loss = False
 

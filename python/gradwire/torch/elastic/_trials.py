@@ -20,8 +20,9 @@ from ._sampler import Sampler
 
 _TRIED_SAMPLES = 256  # so that a rare class is among them
 _ATTEMPTS_MIN, _ATTEMPTS_MAX = 2, 16
+_TWO_PAIRS = 4  # The standard deviation of one sample is NaN.
 TRIAL_NOTE = (
-    "This happened in a trial of the loss, which also gives the loop's body parts of a micro-batch, or 2 or 3 samples. "
+    "This happened in a trial of the loss, which also gives the loop's body parts of a micro-batch, or 2 to 4 samples. "
     "To do without it, compute a mean and give run.step() its count="
 )
 
@@ -100,13 +101,18 @@ class Trials:
             # The loss may have a term for each class. The mean of those is that of the samples if there are only two.
             trial = Trial(3, is_hidden=is_hidden)
             yield from self._all_batches_of(trial, step_len)
+        if trial.samples < _TWO_PAIRS and trial.needs_larger_parts and not trial.objection:
+            trial = Trial(_TWO_PAIRS, is_hidden=is_hidden)
+            yield from self._all_batches_of(trial, step_len)
         self.is_running = False
         if trial.objection:
             raise refusal(trial.objection)
         self._weightings[doubt] = trial.weighting
+        self._passes.needs_statistics |= trial.weighting == Weighting.NORMALIZED
 
     def end_body(self) -> bool:
         """Returns False unless the body had a trial's batch."""
+        self._passes.end_body()
         if not self._body:
             return False
         trial, reading = self._body
