@@ -7,6 +7,7 @@ inside the functions, because processes that merely supervise need `Device` too.
 from __future__ import annotations
 
 import contextlib
+import inspect
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -17,7 +18,6 @@ from . import _host_memory
 if TYPE_CHECKING:
     import torch
 
-_BFLOAT16_MAJOR = 8  # the compute capability from which on NVIDIA's cards have it
 # The CPU's allocator, a GPU's driver and libraries such as cuBLAS raise a plain RuntimeError.
 _FAILED_ALLOCATION = re.compile(r"DefaultCPUAllocator|std::bad_alloc|(CUDA|HIP)( driver)? error: out of memory"
                                 r"|_STATUS_\w*ALLOC(ATION)?_FAILED|_ERROR_OUT_OF_(DEVICE_|HOST_)?MEMORY")
@@ -67,15 +67,25 @@ def free_gpu_bytes(device: torch.device) -> int:
         return int(gpu_properties(device).total_memory - module.memory_reserved(device))
 
 
+def _has_bfloat16(device: torch.device) -> bool:
+    """Emulation does not count. A GPU whose module cannot be asked computes in float16, which all have."""
+    import torch
+
+    is_supported = getattr(torch.get_device_module(device), "is_bf16_supported", None)
+    if is_supported is None:
+        return False
+    can_emulate = "including_emulation" in inspect.signature(is_supported).parameters
+    with torch.accelerator.device_index(device.index):  # It answers for the current device.
+        return bool(is_supported(including_emulation=False) if can_emulate else is_supported())
+
+
 def describe(device: torch.device) -> Device:
     """A GPU's memory is what is free now. A CPU's is what this whole process may grow to. Both obey GRADWIRE_MEMORY."""
     if device.type == "cpu":
         release_cache(device)
         return cpu_with(_host_memory.within_setting(_host_memory.free_host_bytes() + used_bytes(device)))
-    properties = gpu_properties(device)
     memory = _host_memory.within_setting(free_gpu_bytes(device), used_bytes(device))
-    has_bfloat16 = getattr(properties, "major", _BFLOAT16_MAJOR) >= _BFLOAT16_MAJOR
-    return Device(device.type, properties.name, memory, has_bfloat16)
+    return Device(device.type, gpu_properties(device).name, memory, _has_bfloat16(device))
 
 
 def used_bytes(device: torch.device) -> int:

@@ -101,6 +101,13 @@ class Kernels(unittest.TestCase):
             self.assertFalse(_devices.describe(GPU).has_bfloat16)
             self.assertRaisesRegex(RuntimeError, "no bfloat16", torch.mm, matrix, matrix)
 
+    def test_the_library_decides_on_bfloat16_whatever_the_version_of_the_card(self):
+        for is_supported in (lambda including_emulation=True: including_emulation, lambda: False, None):
+            with mock.patch.object(torch.standin, "is_bf16_supported", is_supported):
+                self.assertFalse(_devices.describe(GPU).has_bfloat16)
+        with standin.without_bfloat16(), mock.patch.object(torch.standin, "is_bf16_supported", lambda: True):
+            self.assertTrue(_devices.describe(GPU).has_bfloat16)
+
     def test_products_have_the_gradient_of_the_cpu_and_attention_keeps_no_scores(self):
         def gradient(operation, device, dtype):
             torch.manual_seed(0)
