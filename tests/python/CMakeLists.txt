@@ -170,7 +170,7 @@ foreach(name lm_experts lm_hybrids finetune_result eval generation shipping)
 endforeach()
 
 gradwire_label("versions;imports_transformers" python_trainer python_lm python_split_group python_finetune_choice)
-foreach(name elastic_memory lm_rows split split_files split_losses split_memory split_models)
+foreach(name elastic_memory lm_fused lm_rows split split_files split_losses split_memory split_models)
   torch_test(${name} LABELS integration versions imports_transformers)
 endforeach()
 foreach(name check eval_training finetune_overlap neighbours_transformer one_table partitions records_command sweep_engines table_logs)

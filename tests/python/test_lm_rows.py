@@ -101,7 +101,7 @@ class Arranging(Case):
     def test_a_small_card_recomputes_before_it_repeats_a_long_opening_for_each_sample(self):
         planner = planner_for(saved("llama"), GPU)
         planner = planner._replace(footprint=planner.footprint._replace(tokens=2100, opening=2000), micro_batch=32)
-        self.assertEqual({method.tokens for method in planner.methods()[:-1]}, {6096, 4048, 3024})
+        self.assertEqual({method.tokens for method in planner.methods()[:-1]}, {18384, 10192, 6096, 4048, 3024})
         self.assertEqual(planner.methods()[-1].tokens, 2100)
 
     def test_the_default_batch_and_rate_grow_with_the_data(self):

@@ -324,6 +324,12 @@ def eager_attention_place(module: nn.Module) -> tuple[object, str] | None:
     return place if is_eager and hasattr(module, "is_causal") and hasattr(*place) else None
 
 
+def rotary_place(module: nn.Module) -> tuple[object, str] | None:
+    """Returns the same for the function with which an attention module rotates its queries and keys."""
+    place = sys.modules.get(type(module).__module__), "apply_rotary_pos_emb"
+    return place if hasattr(module, "is_causal") and hasattr(*place) else None
+
+
 def kernel_layers(model: nn.Module) -> dict[nn.Module, nn.Module]:
     """Returns what hub kernels can replace. A module maps to itself, and a function to the module that calls it."""
     return {layer: module for module in model.modules()

@@ -31,20 +31,20 @@ import tables  # noqa: E402
 _HELD_COPIES = 4  # of the adapter
 
 
-class _WithoutFiles(LanguageModel):
+class WithoutFiles(LanguageModel):
     def load(self, names: list[str]) -> None:
         for name in names:
             like, device = self.tensor(name), "cpu" if name in self.streamed else self.device
             self.put({name: torch.empty(like.shape, dtype=like.dtype, device=device)})
 
 
-def count(name: str, free_gib: float, tokens: int, device: torch.device) -> tables.Row:
+def count(name: str, free_gib: float, tokens: int, ram_gib: float, device: torch.device) -> tables.Row:
     config, card = config_of(name), Device(device.type, "the card", int(free_gib * 2**30), True)
     choice = choose(Settings(samples=8, batch=8, micro_batch=1, lr=5e-4, rank=8), Task(config, tokens, tokens, [card]))
-    planner = planner_of(choice.settings, card)._replace(host_memory=FREE_RAM)
+    planner = planner_of(choice.settings, card)._replace(host_memory=ram_gib * 2**30)
     if not (method := planner.choose()):
         return {"Method": choice.reason}
-    model = _WithoutFiles(build(config), Checkpoint(config), lora_of(choice.settings, config), device, seed=None)
+    model = WithoutFiles(build(config), Checkpoint(config), lora_of(choice.settings, config), device, seed=None)
     allocations = Allocations()
 
     def observe(arguments: Any, result: Any) -> None:
@@ -73,11 +73,12 @@ def main() -> None:
     parser.add_argument("model", choices=SHAPES)
     parser.add_argument("free", type=float, nargs="+", help="the card's free GiB")
     parser.add_argument("--tokens", type=int, default=2048)
+    parser.add_argument("--ram", type=float, default=FREE_RAM / 2**30, help="the free GiB of RAM (default 20)")
     args = parser.parse_args()
     sys.path.append(str(Path(__file__).resolve().parents[3] / "tests/python"))
     device = importlib.import_module("standin").DEVICE
     tables.show(f"GiB for {args.model} with {args.tokens} tokens", (
-        {"Free": free_gib, **count(args.model, free_gib, args.tokens, device)} for free_gib in args.free))
+        {"Free": free_gib, **count(args.model, free_gib, args.tokens, args.ram, device)} for free_gib in args.free))
 
 
 if __name__ == "__main__":

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: MIT
 """The type in which a device multiplies matrices, with the loss scale that float16 needs.
 
-The hidden state between blocks, the norms, the adapter and the loss are always float32. The scale never leaves the
-device: its gradients are unscaled before they are shared, so each member of a run can have its own type.
+The hidden state between blocks and the adapter are always float32, and norms and the loss sum in it. The scale never
+leaves the device: its gradients are unscaled before they are shared, so each member of a run can have its own type.
 """
 import contextlib
 from collections.abc import Iterable

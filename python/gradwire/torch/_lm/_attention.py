@@ -4,7 +4,8 @@
 DESIGN: one mask over a whole row would make attention quadratic in the row's length. So a row is cut into *spans* of
 whole samples, and each span attends to its opening and itself in a call of its own. The model builds its masks as
 always, and gets the spans in their place. Its own rule, such as a sliding window, is applied to the positions. A model
-that reads its mask itself fails on the spans, so it cannot be wrong unnoticed.
+that reads its mask itself fails on the spans, so it cannot be wrong unnoticed. A GPU takes short spans of similar
+sizes in one call; see _span_batch.py.
 """
 import contextlib
 import functools
@@ -21,10 +22,10 @@ from torch.nn import functional
 
 from ._recurrence import Layout, layout_of
 from ._short_attention import attend_short, is_short
+from ._span_batch import SpanBatch, aligned, suits_batch
 from ._unfused_attention import attend_in_pieces, has_fused_attention
 
 _CPU_SPAN_TOKENS, _GPU_SPAN_TOKENS = 64, 512  # up to which samples go into one span, since each call has a fixed cost
-_MASK_ALIGNMENT = 16  # of a mask's lines, without which a GPU pads a copy in every layer
 
 
 class _Span(NamedTuple):
@@ -35,6 +36,7 @@ class _Span(NamedTuple):
 
 class _Spans(NamedTuple):
     spans: list[_Span]
+    batch: SpanBatch | None = None  # in place of those
 
     def __getitem__(self, key: Any) -> Any:
         """Gemma 4 selects the lines of its masks for which logits are wanted, which here are all."""
@@ -98,20 +100,25 @@ class Row:
         positions, ends = torch.tensor([self._positions, self._ends]).to(device)
         self.is_used = True
         zero, spans = positions.new_zeros(1, 1), []
+
+        def sees(queries: Tensor, keys: Tensor) -> Tensor:
+            is_in_sample = (keys <= queries) & (queries < ends[keys])
+            return is_in_sample & rule(zero, zero, positions[queries], positions[keys])
+
         # Eager attention keeps its scores, so its spans are short on any device.
-        for start, stop, opening in self._cuts(_CPU_SPAN_TOKENS if is_eager else self._span_tokens):
+        cuts = self._cuts(_CPU_SPAN_TOKENS if is_eager else self._span_tokens)
+        if device.type != "cpu" and not is_eager and suits_batch(cuts):
+            return _Spans([], SpanBatch(cuts, sees, device, self._dtype))
+        for start, stop, opening in cuts:
             length = stop - start
             is_one_sample = not opening and self._positions[stop - 1] == length - 1
             if is_one_sample and length < causal_len and not is_eager:
                 spans.append(_Span(length, None, None))
                 continue
             keys = torch.tensor([*opening, *range(start, stop)]).to(device)
-            queries = keys[len(opening):, None]
-            is_in_sample = (keys <= queries) & (queries < ends[keys])
-            sees = is_in_sample & rule(zero, zero, positions[queries], positions[keys][None])
-            line_len = math.ceil(len(keys) / _MASK_ALIGNMENT) * _MASK_ALIGNMENT
+            line_len = aligned(len(keys))
             mask = torch.zeros(1, 1, length, line_len, dtype=self._dtype, device=device)
-            mask[..., :len(keys)].masked_fill_(~sees, -math.inf)
+            mask[..., :len(keys)].masked_fill_(~sees(keys[len(opening):, None], keys[None]), -math.inf)
             spans.append(_Span(length, keys[:len(opening)] if opening else None, mask))
         return _Spans(spans)
 
@@ -132,6 +139,11 @@ def _mask(plain: Callable[..., Any], *arguments: Any, is_eager: bool, **options:
     return row.spans(options["mask_function"], causal_len, options["attention_mask"].device, is_eager=is_eager)
 
 
+def _without_groups(module: Any) -> Any:
+    """Stands for the attention module once there are as many keys as queries, so that transformers repeats none."""
+    return types.SimpleNamespace(is_causal=getattr(module, "is_causal", True), training=module.training)
+
+
 def _with_repeated_heads(plain: Callable[..., Any], module: Any, query: Tensor, key: Tensor, value: Tensor,
                          *arguments: Any, **options: Any) -> Any:
     """Of a GPU's fused kernels, only flash attention is sure to take keys with fewer heads than the queries.
@@ -142,7 +154,7 @@ def _with_repeated_heads(plain: Callable[..., Any], module: Any, query: Tensor, 
     has_flash = torch.is_autocast_enabled(kind) and torch.get_autocast_dtype(kind) == torch.bfloat16
     if kind != "cpu" and groups > 1 and not has_flash:
         key, value = key.repeat_interleave(groups, 1), value.repeat_interleave(groups, 1)
-        module = types.SimpleNamespace(is_causal=getattr(module, "is_causal", True), training=module.training)
+        module = _without_groups(module)
     return plain(module, query, key, value, *arguments, **options)
 
 
@@ -176,6 +188,9 @@ def attend_by_spans(plain: Callable[..., Any], module: Any, query: Tensor, key: 
     """`plain` is an attention function of transformers."""
     if not isinstance(attention_mask, _Spans):
         return plain(module, query, key, value, attention_mask, *arguments, **options)
+    if batch := attention_mask.batch:
+        ungrouped = _without_groups(module)
+        return batch.attend(lambda *tensors: plain(ungrouped, *tensors, *arguments, **options), query, key, value), None
     spans, outputs = attention_mask.spans, []
     queries = query.split([span.length for span in spans], 2)
     keys, values = _seen_by(spans, key), _seen_by(spans, value)

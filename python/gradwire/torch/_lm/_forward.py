@@ -89,11 +89,15 @@ class Forward:
             cache.update({name: value for name, value in output.items() if name in _CACHE_NAMES})
         return output.logits if self._body is None else output.last_hidden_state
 
-    def head(self, hidden: Tensor) -> Tensor:
-        """Takes (tokens, width) of the result of `body`, and returns their logits in float32."""
+    def logits(self, hidden: Tensor) -> Tensor:
+        """Takes (tokens, width) of the result of `body`, and returns their logits in the type that the model gives."""
         if self._body is None:
-            return hidden.float()
+            return hidden
         output = self._output_type(last_hidden_state=hidden[None])
         tokens = torch.zeros(1, len(hidden), dtype=torch.long, device=hidden.device)
         with wrapped([self._body], lambda *_, **__: output):
-            return self._call(tokens, use_cache=False).logits.squeeze(0).float()
+            return self._call(tokens, use_cache=False).logits.squeeze(0)
+
+    def head(self, hidden: Tensor) -> Tensor:
+        """Returns `logits` in float32."""
+        return self.logits(hidden).float()

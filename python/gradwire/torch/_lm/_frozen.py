@@ -161,15 +161,15 @@ class Matrix(NamedTuple):
             add_product(outputs[:, first:first + len(rows)], x, rows)
             first += len(rows)
 
-    def backward(self, gradient: Tensor) -> Tensor:
-        """Takes (tokens, outputs), and returns (tokens, inputs)."""
-        total, first = None, 0
+    def backward(self, gradient: Tensor, total: Tensor | None = None) -> Tensor:
+        """Takes (tokens, outputs), and returns (tokens, inputs). That includes `total`, which it may overwrite."""
+        first = 0
         for rows in self._pieces(gradient):
             part = gradient[:, first:first + len(rows)]
             first += len(rows)
             if total is None:
                 total = product(part, rows.T)
-            elif rows.dtype == torch.float32:
+            elif rows.dtype == torch.float32 or len(rows) == gradient.shape[1]:
                 add_product(total, part, rows.T)
             else:  # a sum in 16 bits would round after every piece
                 total = total.float().add_(part @ rows)

@@ -1,126 +1,95 @@
 # SPDX-License-Identifier: MIT
-"""Computes a frozen linear layer and its LoRA adapter as one operation, and a gated MLP with half its activations.
+"""Gives the modules that it recognizes a forward pass with fewer operations, and leaves the others as they are.
 
-PEFT scales and adds the adapter's result in separate passes over the output, and autograd does so again for the input's
-gradient. Here both products accumulate into the same tensor. The tensors and their names are PEFT's.
+Copies of Llama's modules are recognized by their code, because others with the same parts also scale, clamp or drop
+values.
 """
+
+import contextlib
+import functools
+import inspect
 from collections.abc import Callable
-from typing import Any, NamedTuple
+from typing import Any
 
 import torch
 from torch import Tensor, nn
 
-from ._frozen import Matrix, compute_dtype, is_linear, use_fastest_library, with_forward
+from .._internals import rotary_place
+from ._adapted import adapted, adapted_together, gated, is_plain_lora
+from ._frozen import compute_dtype, use_fastest_library, with_forward
 from ._products import limit_cached_kernels
+from ._rotary import is_like_llamas, rotate
+from ._row_blocks import intercepted
 
-_ADAPTER = "default"
-_PROJECTIONS = ("gate_proj", "up_proj", "down_proj")
-
-Activation = Callable[[Tensor], Tensor]
-
-
-class _Layer(NamedTuple):
-    matrix: Matrix
-    scaling: float
-    activation: Activation | None
-
-    def input_of(self, x: Tensor, gate: Tensor | None) -> Tensor:
-        if gate is None or self.activation is None:
-            return x
-        return (self.activation(gate) * x).to(x.dtype)
+_MLP_LAYERS, _ATTENTION_LAYERS = ("gate_proj", "up_proj", "down_proj"), ("q_proj", "k_proj", "v_proj")
 
 
-class _AdaptedProduct(torch.autograd.Function):
-    """The forward pass returns only the adapter's product, but the backward pass is that of the whole layer.
-
-    The caller adds the frozen product afterwards. Recomputing a block ends with the last tensor that is saved, so it
-    leaves out the block's last frozen product. With a gate, `inputs` are activation(gate) * x, and are not kept.
-
-    The narrow products have the rank as their first dimension, which is three to five times as fast on a CPU.
-    """
-
-    @staticmethod
-    def forward(context: Any, x: Tensor, gate: Tensor | None, lora_a: Tensor, lora_b: Tensor, layer: _Layer,
-                inputs: Tensor) -> Tensor:
-        narrow = (lora_a.to(x.dtype) @ inputs.T).mul_(layer.scaling)  # (rank, tokens)
-        context.save_for_backward(x, gate, lora_a, lora_b, narrow)
-        context.layer = layer
-        return narrow.T @ lora_b.to(x.dtype).T
-
-    @staticmethod
-    def backward(context: Any, *gradients: Tensor) -> tuple[Tensor | None, ...]:
-        x, gate, lora_a, lora_b, narrow = context.saved_tensors
-        layer, gradient = context.layer, gradients[0]  # (tokens, outputs)
-        narrow_gradient = (lora_b.to(x.dtype).T @ gradient.T).mul_(layer.scaling)  # (rank, tokens)
-        b_gradient = (narrow @ gradient).T
-        if not any(context.needs_input_grad[:2]):
-            return None, None, narrow_gradient @ layer.input_of(x, gate), b_gradient, None, None
-        input_gradient = layer.matrix.backward(gradient).addmm_(narrow_gradient.T, lora_a.to(x.dtype))
-        if gate is None:
-            return input_gradient, None, narrow_gradient @ x, b_gradient, None, None
-        with torch.enable_grad():
-            gate = gate.detach().requires_grad_()
-            activated = layer.activation(gate)
-        a_gradient = narrow_gradient @ (activated * x)
-        gate_gradient, = torch.autograd.grad(activated, gate, input_gradient * x)
-        return input_gradient.mul_(activated), gate_gradient, a_gradient, b_gradient, None, None
+def _normalized(module: Any, x: Tensor, dtype: torch.dtype) -> Tensor:
+    """A GPU's kernel sums in float32 whatever it reads. Only bfloat16 has the range for a hidden state."""
+    weight, epsilon = module.weight, module.variance_epsilon
+    if dtype != torch.bfloat16 or x.is_cpu or weight.requires_grad:
+        return nn.functional.rms_norm(x.float(), weight.shape, weight, epsilon).to(dtype)
+    with torch.autocast(x.device.type, enabled=False):
+        return nn.functional.rms_norm(x.to(dtype), weight.shape, weight.to(dtype), epsilon)
 
 
-def _flat(x: Tensor) -> Tensor:
-    return x.reshape(-1, x.shape[-1]).to(compute_dtype(x))
+def _norm(module: Any, x: Tensor) -> Tensor:
+    return _normalized(module, x, x.dtype)
 
 
-def _adapted(module: Any, x: Tensor, gate: Tensor | None = None, activation: Activation | None = None) -> Tensor:
-    base = module.base_layer
-    layer = _Layer(Matrix.of(base), module.scaling[_ADAPTER], activation)
-    if module.disable_adapters:
-        return base(layer.input_of(x, gate))
-    flat_x, flat_gate = _flat(x), None if gate is None else _flat(gate)
-    with torch.no_grad():
-        inputs = layer.input_of(flat_x, flat_gate).detach()
-    lora_a, lora_b = module.lora_A[_ADAPTER].weight, module.lora_B[_ADAPTER].weight
-    outputs = _AdaptedProduct.apply(flat_x, flat_gate, lora_a, lora_b, layer, inputs)
-    with torch.no_grad():
-        layer.matrix.add_forward(inputs, outputs)
-        if base.bias is not None:
-            outputs += base.bias
-    return outputs.view(*x.shape[:-1], outputs.shape[-1])
+def _norm_before_products(module: Any, x: Tensor) -> Tensor:
+    return _normalized(module, x, compute_dtype(x))
 
 
-def _gated(module: Any, x: Tensor) -> Tensor:
-    x = x.to(compute_dtype(x))  # so that both layers keep the same copy
-    return module.down_proj(module.up_proj(x), module.gate_proj(x), module.act_fn)
+def _known(x: Tensor, outputs: list[Tensor], forward: Callable[[Tensor], Tensor], given: Tensor) -> Tensor:
+    """Hands over the output that was computed for `x`, so that it lives no longer than the caller needs it."""
+    return outputs.pop() if given is x and outputs else forward(given)
 
 
-def _is_plain_lora(module: Any) -> bool:
-    from peft.tuners.lora import Linear
+def _attention(module: Any, *arguments: Any, **options: Any) -> Any:
+    """Runs the family's own code, with the three projections computed beforehand."""
+    place = rotary_place(module)
+    assert place is not None
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(intercepted(*place, rotate))
+        layers = [getattr(module, name, None) for name in _ATTENTION_LAYERS]
+        if torch.is_grad_enabled() and all(getattr(type(layer), "forward", None) is adapted for layer in layers):
+            x = arguments[0] if arguments else options["hidden_states"]
+            for layer, outputs in zip(layers, [[each] for each in adapted_together(layers, x)], strict=True):
+                stack.enter_context(intercepted(layer, "forward", functools.partial(_known, x, outputs)))
+        return module.__class__.__base__.forward(module, *arguments, **options)
 
-    if type(module) is not Linear or list(module.lora_A) != [_ADAPTER] or module.lora_variant:
-        return False
-    base = module.base_layer
-    is_frozen = not any(tensor.requires_grad for tensor in base.parameters())
-    has_extras = module.lora_B[_ADAPTER].bias is not None or not isinstance(module.lora_dropout[_ADAPTER], nn.Identity)
-    return (is_linear(base) or hasattr(base, "weight_form")) and is_frozen and not has_extras
+
+def _is_copy(module: Any, original: type[nn.Module]) -> bool:
+    own, plain = (getattr(inspect.unwrap(kind.forward), "__code__", None) for kind in (type(module), original))
+    return all(getattr(own, part, None) == getattr(plain, part) for part in ("co_code", "co_names", "co_consts"))
 
 
-def _is_plain_gated(module: Any) -> bool:
-    """Recognizes copies of Llama's MLP by their code. Others with the same parts also scale, clamp or drop values."""
-    from transformers.models.llama.modeling_llama import LlamaMLP
+def _rotates_like_llama(module: Any) -> bool:
+    place = rotary_place(module)
+    return place is not None and type(module).forward is not _attention and is_like_llamas(getattr(*place))
 
-    if not all(_is_plain_lora(getattr(module, name, None)) for name in _PROJECTIONS):
-        return False
-    own, plain = type(module).forward.__code__, LlamaMLP.forward.__code__
-    return (own.co_code, own.co_names) == (plain.co_code, plain.co_names)
+
+def _replace(module: Any, forward: Callable[..., Any]) -> None:
+    module.__class__ = with_forward(module.__class__, forward)
 
 
 def fuse(model: nn.Module) -> None:
-    """Changes the modules that it recognizes, and leaves the others to PEFT."""
+    from transformers.models.llama.modeling_llama import LlamaDecoderLayer, LlamaMLP, LlamaRMSNorm
+
     limit_cached_kernels()
+    before_products = set()  # the norms whose results only linear layers read
     module: Any
     for module in model.modules():
-        if _is_plain_gated(module):
-            module.__class__ = with_forward(module.__class__, _gated)
-        elif _is_plain_lora(module):
-            module.__class__ = with_forward(module.__class__, _adapted)
+        if _is_copy(module, LlamaDecoderLayer) and _is_copy(module.mlp, LlamaMLP):
+            before_products |= {module.input_layernorm, module.post_attention_layernorm}
+        elif _is_copy(module, LlamaRMSNorm) and module.weight.dim() == 1:
+            _replace(module, _norm_before_products if module in before_products else _norm)
+        elif _is_copy(module, LlamaMLP) and all(is_plain_lora(getattr(module, name)) for name in _MLP_LAYERS):
+            _replace(module, gated)
+        elif _rotates_like_llama(module):
+            _replace(module, _attention)
+        elif is_plain_lora(module):
+            _replace(module, adapted)
         elif type(module) is nn.Linear:
             use_fastest_library(module)

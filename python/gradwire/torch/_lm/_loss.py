@@ -10,10 +10,11 @@ from torch import Tensor
 IGNORED = -100  # a target that does not count
 _LOGITS_MAX, _TOKENS_MIN = 1 << 23, 128  # of one piece; fewer tokens would slow the product
 
-Head = Callable[[Tensor], Tensor]  # from (tokens, width) to the logits, (tokens, vocabulary) in float32
+Head = Callable[[Tensor], Tensor]  # from (tokens, width) to the logits, (tokens, vocabulary)
 
 
 def piece_len(vocabulary: int) -> int:
+    """Returns the tokens of a piece that needs little memory."""
     return max(_TOKENS_MIN, _LOGITS_MAX // vocabulary)
 
 
@@ -37,11 +38,31 @@ class _KnownGradient(torch.autograd.Function):
         return context.saved_tensors[0] * gradients[0], None, None
 
 
+def _cross_entropy_in_bfloat16(logits: Tensor, labels: Tensor, factor: float) -> Tensor:
+    """Does what `_cross_entropy` does without a copy in float32, and so moves less than half of the bytes.
+
+    Each probability is rounded, as its gradient would be anyway. But 1 - p would lose its digits for a likely label,
+    so it is taken as the sum of the others. An unlikely label's p may be 0, so the loss starts from the largest logit.
+    """
+    is_counted, columns = (labels != IGNORED).float()[:, None], labels.clamp(min=0)[:, None]
+    values = logits.detach()
+    softmax = values.softmax(1)
+    largest, at_label = softmax.amax(1, keepdim=True), softmax.gather(1, columns)
+    others = softmax.scatter_(1, columns, 0).sum(1, keepdim=True)
+    below_largest = values.amax(1, keepdim=True).float() - values.gather(1, columns)
+    losses = below_largest + ((others.float() + at_label) / largest).log()
+    logits.backward(softmax.scatter_(1, columns, -others).mul_(factor * is_counted))
+    return (losses * is_counted).sum()
+
+
 def _cross_entropy(logits: Tensor, labels: Tensor, factor: float) -> Tensor:
     """Returns the sum of the losses, and takes `factor` times its gradient through the backward pass.
 
     That gradient is the softmax, less 1 at the label. It is formed in place, where autograd would need two more copies.
     """
+    if logits.dtype == torch.bfloat16 and logits.requires_grad:
+        return _cross_entropy_in_bfloat16(logits, labels, factor)
+    logits = logits.float()
     is_counted, columns = (labels != IGNORED).float()[:, None], labels.clamp(min=0)[:, None]
     log_softmax = logits.detach().log_softmax(1)
     loss = -(log_softmax.gather(1, columns) * is_counted).sum()
@@ -50,13 +71,13 @@ def _cross_entropy(logits: Tensor, labels: Tensor, factor: float) -> Tensor:
     return loss
 
 
-def loss_in_pieces(head: Head, hidden: Tensor, targets: Tensor, vocabulary: int, weight: float,
+def loss_in_pieces(head: Head, hidden: Tensor, targets: Tensor, piece_tokens: int, weight: float,
                    scale: float) -> Tensor:
     """Returns `weight` times the sum of the tokens' losses. Its gradients are `scale` times too large.
 
     Each piece goes through the backward pass of `head` at once, so call `backward` on the result as it is.
     """
-    count = math.ceil(len(hidden) / piece_len(vocabulary))
+    count = math.ceil(len(hidden) / piece_tokens)
     total = hidden.new_zeros((), dtype=torch.float32)
     gradients = []
     for part, labels in zip(hidden.tensor_split(count), targets.tensor_split(count), strict=True):

@@ -16,6 +16,7 @@ from ._footprint import Footprint
 from ._frozen import CPU_PIECE_VALUES, EXPERT_PIECE_VALUES, GPU_PIECE_VALUES, HEAD_PIECE_VALUES
 from ._loss import piece_len
 from ._quantized import quantized_bytes
+from ._rows import ROW_TOKENS_MAX
 from ._scaled import mxfp4_bytes
 
 GPU_RESERVE_BYTES = 256 << 20  # for kernels that are loaded later, workspaces and partly used segments
@@ -27,6 +28,8 @@ _WAITING_COPIES = 3  # of a joint pass's hidden state: the last block's, its gra
 _JOINT_PASSES_MAX = 64
 _RECOMPUTING_STEPS, _STREAMING_STEPS = 8, 16
 _CPU_TOKENS, _GPU_TOKENS = 384, 4096  # of a pass after its opening, beyond which a longer one is hardly faster
+_LONG_GPU_TOKENS = (16384, 8192)  # A fast card still waits less for the host with these, if they fit.
+_GPU_LOSS_TOKENS = (1024, 512, 256)  # Each piece of the loss reads the output layer twice.
 _CPU_BFLOAT16_TOKENS = 768  # Its products are faster, so the fixed cost of a pass weighs more.
 _BUSY_TOKENS = 1024  # of a pass; with fewer, a GPU mostly waits for weights to be restored or copied
 
@@ -40,6 +43,7 @@ class Method(NamedTuple):
     offloads_activations: bool = False
     streamed_bytes: int = 0
     joint_passes: int = 0  # that share one copy of a block's streamed weights. With 0, each use makes its own
+    loss_tokens: int = 0  # whose logits exist at once. With 0, it is `piece_len`
 
     def copied_bytes(self, passes: float) -> float:
         """Returns the bytes of weights that so many passes copy: forward, backward, and perhaps to recompute."""
@@ -130,9 +134,12 @@ class Planner(NamedTuple):
         kept, peak = (sizes.kept_16, sizes.peak_16) if itemsize == 2 else (sizes.kept_32, sizes.peak_32)
         all_kept, in_block = samples * kept, samples * peak
         if sizes.has_rows and not self.is_cpu:  # under a mask, keys and values are repeated for each head
-            repeated = 2 * itemsize * (method.tokens + sizes.opening) * sizes.width
+            has_flash = method.dtype == torch.bfloat16  # which a sample that is too long for a row then takes
+            tokens = min(method.tokens, ROW_TOKENS_MAX) if has_flash else method.tokens
+            repeated = 2 * itemsize * (tokens + sizes.opening) * sizes.width
             all_kept, in_block = all_kept + sizes.blocks * repeated, in_block + repeated
-        in_head = 4 * _LOGIT_COPIES * sizes.vocabulary * min(method.tokens, piece_len(sizes.vocabulary))
+        loss_tokens = method.loss_tokens or piece_len(sizes.vocabulary)
+        in_head = 4 * _LOGIT_COPIES * sizes.vocabulary * min(method.tokens, loss_tokens)
         in_head += 4 * 4 * method.tokens * sizes.width  # the last norm's tensors, the targets' and their gradient
 
         piece_values = CPU_PIECE_VALUES if self.is_cpu else GPU_PIECE_VALUES
@@ -180,11 +187,11 @@ class Planner(NamedTuple):
         """Returns them from the length that suits the device down to that of the longest sample."""
         sizes = self.footprint
         cpu_tokens = _CPU_TOKENS if dtype == torch.float32 else _CPU_BFLOAT16_TOKENS
-        tokens = cpu_tokens if self.is_cpu else _GPU_TOKENS
-        lengths = [min(sizes.opening + tokens, self.micro_batch * sizes.tokens)]
+        first = [cpu_tokens] if self.is_cpu else [*_LONG_GPU_TOKENS, _GPU_TOKENS]
+        lengths = [min(sizes.opening + tokens, self.micro_batch * sizes.tokens) for tokens in first]
         while lengths[-1] > sizes.tokens:
             lengths.append((min(sizes.opening, sizes.tokens) + lengths[-1]) // 2)
-        return [*lengths[:-1], sizes.tokens]
+        return [*(tokens for tokens in dict.fromkeys(lengths) if tokens > sizes.tokens), sizes.tokens]
 
     def _recomputing(self, method: Method) -> list[Method]:
         blocks = self.footprint.blocks
@@ -240,8 +247,17 @@ class Planner(NamedTuple):
         return min(possible, key=lambda method: (self.reads_disk(method), method.copied_bytes(passes)))
 
     def choose(self) -> Method | None:
-        """Returns the fastest method that fits."""
-        return self._fastest(self.methods(), lambda method: self.needed_bytes(method) <= self.device.memory)
+        """Returns the fastest method that fits. A GPU spends what then remains on larger pieces of the loss."""
+        def fits(method: Method) -> bool:
+            return self.needed_bytes(method) <= self.device.memory
+
+        method = self._fastest(self.methods(), fits)
+        if method is None or self.is_cpu:
+            return method
+        least = piece_len(self.footprint.vocabulary)
+        larger = [method._replace(loss_tokens=tokens) for tokens in _GPU_LOSS_TOKENS
+                  if least < min(tokens, method.tokens)]
+        return next(filter(fits, larger), method)
 
     def cheaper(self, failed: Method, dtype: torch.dtype, capacity: int) -> Method | None:
         """Returns what to try after running out of memory. `capacity` is what `tensor_bytes` may be now.
@@ -254,5 +270,6 @@ class Planner(NamedTuple):
             return is_smaller and is_simpler and self.tensor_bytes(method._replace(dtype=dtype)) <= capacity
 
         methods = self.methods()
-        later = [method for method in methods[methods.index(failed._replace(joint_passes=0)):] if method != failed]
+        start = methods.index(failed._replace(joint_passes=0, loss_tokens=0))
+        later = [method for method in methods[start:] if method != failed]
         return self._fastest(later, fits) or next(reversed(later), None)

@@ -37,7 +37,7 @@ def needs_layout(block: nn.Module) -> bool:
 
 
 @contextlib.contextmanager
-def _intercepted(owner: Any, name: str, wrapper: Callable[..., Any]) -> Iterator[None]:
+def intercepted(owner: Any, name: str, wrapper: Callable[..., Any]) -> Iterator[None]:
     """Meanwhile, calls of that attribute go to `wrapper`, with the original as the first argument."""
     was_own, original = name in vars(owner), getattr(owner, name)
     vars(owner)[name] = functools.partial(wrapper, original)
@@ -57,12 +57,12 @@ def _taking_layout(kind: Any) -> type:
         with contextlib.ExitStack() as stack:
             for part in block.children():
                 if is_mixer(part) and row_layout is not None:
-                    stack.enter_context(_intercepted(part, "forward", functools.partial(mix_spaced, row_layout)))
+                    stack.enter_context(intercepted(part, "forward", functools.partial(mix_spaced, row_layout)))
                     if place := delta_rule_place(part):
-                        stack.enter_context(_intercepted(*place, functools.partial(delta_rule_by_segments, row_layout)))
+                        stack.enter_context(intercepted(*place, functools.partial(delta_rule_by_segments, row_layout)))
                 elif place := eager_attention_place(part):
-                    stack.enter_context(_intercepted(*place, eager_in_pieces))
-                    stack.enter_context(_intercepted(*place, attend_by_spans))
+                    stack.enter_context(intercepted(*place, eager_in_pieces))
+                    stack.enter_context(intercepted(*place, attend_by_spans))
             return kind.forward(block, *arguments, **options)
 
     return type(kind.__name__, (kind,), {"forward": forward, "__module__": kind.__module__})

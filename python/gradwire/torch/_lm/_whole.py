@@ -22,7 +22,7 @@ from ._fused import fuse
 from ._joint_passes import NotAChainError, SteppedPass
 from ._kernels import Kernels
 from ._language import LanguageModel
-from ._loss import IGNORED, loss_in_pieces, with_targets
+from ._loss import IGNORED, loss_in_pieces, piece_len, with_targets
 from ._methods import Method, Planner
 from ._row_check import checked_arrangement
 from ._rows import Pair, Pass
@@ -138,7 +138,9 @@ class WholeModel:
         return with_targets(hidden.flatten(0, 1), part.targets.flatten())
 
     def _head_loss(self, hidden: Tensor, targets: Tensor, weight: float) -> Tensor:
-        return loss_in_pieces(self.forward.head, hidden, targets, self._vocabulary, weight, self.arithmetic.scale)
+        head = self.forward.head if hidden.is_cpu else self.forward.logits
+        piece_tokens = self.method.loss_tokens or piece_len(self._vocabulary)
+        return loss_in_pieces(head, hidden, targets, piece_tokens, weight, self.arithmetic.scale)
 
     def loss_of_pass(self, part: Pass, weight: float) -> Tensor:
         return self._head_loss(*self.hidden_at_targets(part), weight)

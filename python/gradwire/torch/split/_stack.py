@@ -17,7 +17,7 @@ from torch import Tensor, nn
 
 from .._lm._architecture import text_options
 from .._lm._arithmetic import Arithmetic, scale_gradient
-from .._lm._loss import IGNORED, loss_in_pieces, with_targets
+from .._lm._loss import IGNORED, loss_in_pieces, piece_len, with_targets
 from .._lm._weights import replace_tensors
 from ._losses import Tally
 
@@ -166,8 +166,8 @@ class _Output(nn.Module):
             targets = targets.cpu()
             weight = 1 / tally.add(len(targets), int((targets != IGNORED).sum()))
             hidden, targets = with_targets(hidden, targets)
-        scale = self.arithmetic.scale
-        return loss_in_pieces(self.logits, scale_gradient(hidden, 1 / scale), targets, self.vocabulary, weight, scale)
+        scale, piece_tokens = self.arithmetic.scale, piece_len(self.vocabulary)
+        return loss_in_pieces(self.logits, scale_gradient(hidden, 1 / scale), targets, piece_tokens, weight, scale)
 
 
 def layers_of(base: Any, skeleton: Skeleton, arithmetic: Arithmetic) -> dict[str, Any]:
