@@ -5,44 +5,24 @@ enum {
     MEMORY_PACKETS = 512, /* the counts are halved here */
     PAUSE_PACKETS = 2048,
     DOUBLINGS_MAX = 4,
-    BURSTS_LEAST = 6, /* fewer say too little about their length */
     STANDING_QUEUE_NS = 2000000,
 };
 
-/* So many, because every loss of every connection repeats the test. */
-static const double deviations = 3.5;
 /* The factors by which the odds of a loss may exceed those of the data, and those before. */
 static const double odds_of_repairs = 2;
 static const double odds_of_rise = 1.5;
 static const struct loss_counts ceiling = {.packets = 1e6, .lost = 2e5};
-
-/* Whether chance cannot explain `seen`, if its odds were `factor` times those of `reference`. */
-static bool exceeds(struct loss_counts seen, struct loss_counts reference, double factor)
-{
-    if (seen.bursts < BURSTS_LEAST)
-        return false;
-    const double odds = factor * (reference.lost + 1) / (reference.packets - reference.lost + 1);
-    const double share = odds / (1 + odds);
-    const double excess = seen.lost - share * seen.packets;
-    /* Independent losses have bursts too, of 1 / (1 - share).  Longer ones add to the variance. */
-    const double burst_len = seen.lost / seen.bursts * (1 - seen.lost / seen.packets);
-    const double of_bursts = burst_len > 1 ? 2 * burst_len - 1 : 1;
-    const double of_reference = 1 + seen.packets / (reference.packets + 1);
-    const double variance = seen.packets * share * (1 - share) * of_bursts * of_reference;
-
-    return excess > 0 && excess * excess > deviations * deviations * variance;
-}
 
 static bool is_link_full(const struct backoff *b, bool has_standing_queue)
 {
     const struct loss_counts all = loss_counts_sum(b->data, b->repairs);
     const bool knows_before = 2 * b->before.packets >= MEMORY_PACKETS;
 
-    if (exceeds(b->repairs, b->data, odds_of_repairs))
+    if (loss_counts_exceed(b->repairs, b->data, odds_of_repairs))
         return true;
-    if (exceeds(all, ceiling, 1))
-        return !knows_before || exceeds(all, b->before, 1);
-    return has_standing_queue && exceeds(all, b->before, odds_of_rise);
+    if (loss_counts_exceed(all, ceiling, 1))
+        return !knows_before || loss_counts_exceed(all, b->before, 1);
+    return has_standing_queue && loss_counts_exceed(all, b->before, odds_of_rise);
 }
 
 static struct loss_counts *counts_of(struct backoff *b, const struct path_loss *loss,

@@ -13,25 +13,10 @@
  * never complete.
  */
 
+#include "../recovery/loss_counts.h"
+
 #include <stdbool.h>
 #include <stdint.h>
-
-/* Counts that are halved now and then, so that recent packets weigh more. */
-struct loss_counts {
-    double packets;
-    double lost;
-    double bursts;
-};
-
-static inline struct loss_counts loss_counts_sum(struct loss_counts a, struct loss_counts b)
-{
-    return (struct loss_counts){a.packets + b.packets, a.lost + b.lost, a.bursts + b.bursts};
-}
-
-static inline struct loss_counts loss_counts_half(struct loss_counts counts)
-{
-    return (struct loss_counts){counts.packets / 2, counts.lost / 2, counts.bursts / 2};
-}
 
 struct path_loss {
     struct loss_counts calm;
