@@ -221,6 +221,7 @@ START_TEST(backoff__repairs_pause_only_on_evidence_of_a_full_link)
         {{100, 8, 8, 0}, false},        /* a radio that has become worse */
         {{100, 8, 8, 8000000}, true},   /* CoDel */
         {{100, 30, 3, 0}, true},        /* a policer drops the end of each burst */
+        {{3, 3, 3, 4000000}, true},     /* many flows behind a short queue */
         {{5, 3, 3, 0}, true},           /* many flows behind a policer */
     };
 
@@ -233,12 +234,12 @@ START_TEST(backoff__repairs_pause_only_on_evidence_of_a_full_link)
 }
 END_TEST
 
-START_TEST(backoff__very_heavy_random_loss_costs_one_pause)
+START_TEST(backoff__very_heavy_random_loss_costs_one_short_pause)
 {
     const struct periods random = {3, 3, 3, 0};
     struct sender s = {.seq = 0};
 
-    allowed_share(&s, random, 5000);
+    ck_assert(allowed_share(&s, random, 5000) > 0.9);
     ck_assert(allowed_share(&s, random, 50000) == 1);
 }
 END_TEST
@@ -267,7 +268,7 @@ int main(int argc, char **argv)
                                   path_loss__a_path_becomes_clean_again,
                                   path_loss__repairs_follow_the_loss_the_bursts_and_the_risk,
                                   backoff__repairs_pause_only_on_evidence_of_a_full_link,
-                                  backoff__very_heavy_random_loss_costs_one_pause,
+                                  backoff__very_heavy_random_loss_costs_one_short_pause,
                                   backoff__repairs_return_when_the_link_has_room};
 
     return SUITE_MAIN(argc, argv, "repair", tests);

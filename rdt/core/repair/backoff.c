@@ -3,6 +3,7 @@
 
 enum {
     MEMORY_PACKETS = 512, /* the counts are halved here */
+    MEASURED_PACKETS = MEMORY_PACKETS / 2,
     PAUSE_PACKETS = 2048,
     DOUBLINGS_MAX = 4,
     STANDING_QUEUE_NS = 2000000,
@@ -13,15 +14,24 @@ static const double odds_of_repairs = 2;
 static const double odds_of_rise = 1.5;
 static const struct loss_counts ceiling = {.packets = 1e6, .lost = 2e5};
 
+static bool knows_before(const struct backoff *b)
+{
+    return b->before.packets >= MEASURED_PACKETS;
+}
+
+static bool exceeds_ceiling(const struct backoff *b)
+{
+    return loss_counts_exceed(loss_counts_sum(b->data, b->repairs), ceiling, 1);
+}
+
 static bool is_link_full(const struct backoff *b, bool has_standing_queue)
 {
     const struct loss_counts all = loss_counts_sum(b->data, b->repairs);
-    const bool knows_before = 2 * b->before.packets >= MEMORY_PACKETS;
 
     if (loss_counts_exceed(b->repairs, b->data, odds_of_repairs))
         return true;
-    if (loss_counts_exceed(all, ceiling, 1))
-        return !knows_before || loss_counts_exceed(all, b->before, 1);
+    if (exceeds_ceiling(b))
+        return has_standing_queue || (knows_before(b) && loss_counts_exceed(all, b->before, 1));
     return has_standing_queue && loss_counts_exceed(all, b->before, odds_of_rise);
 }
 
@@ -57,8 +67,13 @@ void backoff_on_lost(struct backoff *b, const struct path_loss *loss, bool is_re
     counts->lost++;
     counts->bursts += loss->burst_len == 1 ? 1.0 : 0.0;
     add_packet(b, counts);
-    if (counts == &b->before || !is_link_full(b, loss->low_ns > min_rtt_ns + STANDING_QUEUE_NS))
+    if (counts == &b->before)
         return;
+    if (!is_link_full(b, loss->low_ns > min_rtt_ns + STANDING_QUEUE_NS)) {
+        if (!knows_before(b) && exceeds_ceiling(b))
+            b->pause_packets = MEASURED_PACKETS;
+        return;
+    }
     b->data = b->repairs = (struct loss_counts){.packets = 0};
     b->pause_packets = (uint32_t)PAUSE_PACKETS << b->doublings;
     if (b->doublings < DOUBLINGS_MAX)

@@ -11,8 +11,8 @@
  *   - Repairs, which end a burst, are lost much more often than its data.
  *   - The loss has risen since the repairs began, and a queue stands.  A queue alone is not enough,
  *     because jitter looks the same.
- *   - More than a fifth of the packets are lost, and fewer without repairs.  If that is not yet
- *     known, a first pause measures it.
+ *   - More than a fifth of the packets are lost, and a queue stands or fewer are lost without
+ *     repairs.  If that is not yet known, a short first pause measures it.
  * Only new repairs can show that the link has room again, so a pause ends by itself.  It is counted
  * in packets, which bounds the share of such trials at any rate.
  */
