@@ -41,6 +41,7 @@ struct cc_ack {
     uint64_t received;                /* bytes that have come from the peer so far */
     uint64_t payload_received;        /* of these, new bytes of messages */
     uint64_t silence_ns;              /* the longest wait for a packet since the previous ACK */
+    bool is_beside_others;            /* further connections of the endpoint have data pending */
     const struct rate_sample *sample; /* finished */
 };
 

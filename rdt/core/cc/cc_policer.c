@@ -17,6 +17,7 @@ enum {
     TRIAL_GAIN = 930,
     RAISE_STEP = 10,
     FLOODED_DATAGRAMS = 32,
+    MEASURED_DATAGRAMS = 8, /* if fewer have arrived, other connections may have taken the tokens */
     TRIAL_EXPECTED = 48, /* a trial lasts until random loss would have taken so many datagrams, */
     TRIAL_ALLOWED = 18,  /* and fails with more than these: four standard deviations fewer */
     PAUSE_SLICES = 2,    /* after a pause, these report what its full queue has dropped */
@@ -82,8 +83,10 @@ static void end_slice(struct cc_policer *p, const struct cc_model *m, const stru
         cc_tally_add(&p->lossy, &p->slice);
         const bool has_lost_many = p->lossy.lost_bytes >= LOSSY_DATAGRAMS * datagram_bytes ||
                                    cc_tally_share(&p->lossy) >= VERY_LOSSY;
+        const bool is_measured =
+            !ack->is_beside_others || p->lossy.acked_bytes >= MEASURED_DATAGRAMS * datagram_bytes;
 
-        if ((++p->lossy_count >= LOSSY_SLICES && has_lost_many) || is_flooded) {
+        if (((++p->lossy_count >= LOSSY_SLICES && has_lost_many) || is_flooded) && is_measured) {
             begin_trial(p, ack->now_ns);
             return;
         }

@@ -11,12 +11,18 @@ enum {
     HEADERS_IPV4 = 14 + 20 + 8, /* Ethernet, IP and UDP */
     HEADERS_IPV6 = 14 + 40 + 8,
     QUANTUM_NS = 2000000,
-    LATE_NS = 5000000,          /* what a late sender may make up for, and an idle one save */
-    CONTROL_PART = 2,           /* control may take one part in so many of the rate ... */
-    CONTROL_BURST_BYTES = 4096, /* ... and be ahead of that by a handshake, or by LATE_NS */
-    MESSAGE_HEADERS = 160,      /* an estimate for all headers of a message of one datagram ... */
-    HEADERS_PART = 12,          /* ... and for those of a longer one, as a part of its length */
+    POLICER_QUANTUM_NS = 500000, /* the turns that connections save up must fit into a bucket */
+    LATE_NS = 5000000,           /* what a late sender may make up for, and an idle one save */
+    CONTROL_PART = 2,            /* control may take one part in so many of the rate ... */
+    CONTROL_BURST_BYTES = 4096,  /* ... and be ahead of that by a handshake, or by LATE_NS */
+    MESSAGE_HEADERS = 160,       /* an estimate for all headers of a message of one datagram ... */
+    HEADERS_PART = 12,           /* ... and for those of a longer one, as a part of its length */
 };
+
+static uint64_t quantum_of(uint64_t bytes_per_s, uint64_t duration_ns)
+{
+    return cc_most(rate_bytes_in(bytes_per_s, duration_ns), ETHERNET_PAYLOAD);
+}
 
 uint64_t limiter_quantum(const struct rdt_config *config)
 {
@@ -27,7 +33,7 @@ uint64_t limiter_quantum(const struct rdt_config *config)
         bits_per_s = cc_least(bits_per_s, config->shared_limit->bits_per_s);
     if (bits_per_s == UINT64_MAX)
         return UINT64_MAX;
-    return cc_most(rate_bytes_in(bits_per_s / 8, QUANTUM_NS), ETHERNET_PAYLOAD);
+    return quantum_of(bits_per_s / 8, QUANTUM_NS);
 }
 
 static void add_limit(struct limiter *limiter, struct rdt_shared_limit *limit)
@@ -45,6 +51,27 @@ void limiter_init(struct limiter *limiter, const struct rdt_config *config)
         add_limit(limiter, &limiter->own);
     if (config->shared_limit)
         add_limit(limiter, config->shared_limit);
+}
+
+void limiter_set_policer(const struct limiter *limiter, struct booking *booking,
+                         uint64_t bytes_per_s)
+{
+    booking->policer_bytes_per_s = bytes_per_s;
+    if (!limiter_applies(limiter, booking))
+        *booking = (struct booking){.credit_bytes = 0};
+}
+
+uint64_t limiter_header_bytes(const struct rdt_addr *peer)
+{
+    return rdt_addr_is_v4(peer) ? HEADERS_IPV4 : HEADERS_IPV6;
+}
+
+static uint64_t turn_bytes(const struct limiter *limiter, const struct booking *booking)
+{
+    if (booking->policer_bytes_per_s == 0)
+        return limiter->quantum_bytes;
+    return cc_least(limiter->quantum_bytes,
+                    quantum_of(booking->policer_bytes_per_s, POLICER_QUANTUM_NS));
 }
 
 /* Appends an interval to a schedule that other threads may be using.  Returns its start. */
@@ -86,18 +113,24 @@ static void book_turn(struct limiter *limiter, struct booking *booking, uint64_t
     assert(booking->next_bytes == 0);
     if (missing <= 0)
         return;
-    booking->next_bytes = cc_least((uint64_t)missing, limiter->quantum_bytes + HEADERS_IPV6);
+    booking->next_bytes = cc_least((uint64_t)missing, turn_bytes(limiter, booking) + HEADERS_IPV6);
     booking->next_ns = book_bytes(limiter, booking->next_bytes, now_ns);
+    if (booking->policer_bytes_per_s == 0)
+        return;
+    const uint64_t duration_ns = rate_time_of(booking->policer_bytes_per_s, booking->next_bytes);
+
+    booking->next_ns =
+        cc_most(booking->next_ns, book(&limiter->policer_booked_ns, duration_ns, now_ns));
 }
 
 bool limiter_admits(struct limiter *limiter, struct booking *booking, uint64_t unsent_bytes,
                     uint64_t now_ns)
 {
-    assert(limiter_is_set(limiter));
+    assert(limiter_applies(limiter, booking));
     if (booking->next_bytes == 0)
         book_turn(limiter, booking, unsent_bytes, now_ns);
     if (booking->next_bytes > 0 && now_ns >= booking->next_ns &&
-        booking->credit_bytes < (int64_t)limiter->quantum_bytes) {
+        booking->credit_bytes < (int64_t)turn_bytes(limiter, booking)) {
         booking->credit_bytes += (int64_t)booking->next_bytes;
         booking->next_bytes = 0;
         book_turn(limiter, booking, unsent_bytes, now_ns);
@@ -116,9 +149,9 @@ uint64_t limiter_wait_ns(const struct booking *booking, uint64_t bytes, uint64_t
 uint64_t limiter_budget(const struct limiter *limiter, const struct booking *booking)
 {
     const int64_t credit = booking->credit_bytes;
-    const int64_t after_booking = credit + (int64_t)limiter->quantum_bytes;
+    const int64_t after_booking = credit + (int64_t)turn_bytes(limiter, booking);
 
-    assert(limiter_is_set(limiter));
+    assert(limiter_applies(limiter, booking));
     if (credit > 0)
         return (uint64_t)credit;
     return after_booking > 0 ? (uint64_t)after_booking : 1;
@@ -130,7 +163,7 @@ static uint64_t wire_bytes(const struct rdt_train *train)
     const uint64_t packet_len = cc_least(train->segment_len, ETHERNET_PAYLOAD);
     const uint64_t packets = (train->len + packet_len - 1) / packet_len;
 
-    return train->len + packets * (rdt_addr_is_v4(&train->to) ? HEADERS_IPV4 : HEADERS_IPV6);
+    return train->len + packets * limiter_header_bytes(&train->to);
 }
 
 static void spend_on_control(struct limiter *limiter, uint64_t bytes, uint64_t now_ns)

@@ -15,6 +15,9 @@
  * data.  They leave at once and book their time afterwards, which delays the data.  A second
  * schedule keeps them to half of the rate.  Beyond that the endpoint pauses briefly, and its next
  * acknowledgements each cover more packets.
+ *
+ * The rate of a policer (shared_policer.h) is one more schedule, which only the connections behind
+ * it book.  Control does not count there, because a pause would stop the other connections too.
  */
 
 #include <rdt/rdt.h>
@@ -35,14 +38,16 @@ struct limiter {
     } limits[LIMITER_LIMITS_MAX];
     struct rdt_shared_limit own;
     uint64_t quantum_bytes;
+    uint64_t policer_booked_ns;
     uint64_t resume_ns; /* control has exceeded its part, so nothing leaves before this */
 };
 
 /* What one connection has booked.  Starts zeroed. */
 struct booking {
-    int64_t credit_bytes; /* negative: its last datagram took more than was left */
-    uint64_t next_bytes;  /* of the turn that has not been credited yet; 0: there is none */
-    uint64_t next_ns;     /* when that turn begins */
+    int64_t credit_bytes;         /* negative: its last datagram took more than was left */
+    uint64_t next_bytes;          /* of the turn that has not been credited yet; 0: there is none */
+    uint64_t next_ns;             /* when that turn begins */
+    uint64_t policer_bytes_per_s; /* 0: the connection is not behind the policer */
 };
 
 /* The bytes of one turn, which no datagram should exceed.  UINT64_MAX without a limit. */
@@ -55,6 +60,19 @@ static inline bool limiter_is_set(const struct limiter *limiter)
 {
     return limiter->count > 0;
 }
+
+/* Whether the connection's data has to book turns. */
+static inline bool limiter_applies(const struct limiter *limiter, const struct booking *booking)
+{
+    return limiter_is_set(limiter) || booking->policer_bytes_per_s > 0;
+}
+
+/* The connection's next turns also keep to the policer's rate; 0: to none. */
+void limiter_set_policer(const struct limiter *limiter, struct booking *booking,
+                         uint64_t bytes_per_s);
+
+/* The bytes that the headers below librdt add to a packet for this peer. */
+uint64_t limiter_header_bytes(const struct rdt_addr *peer);
 
 /* Whether a connection may send data now.  `unsent_bytes` estimates how much it has. */
 bool limiter_admits(struct limiter *limiter, struct booking *booking, uint64_t unsent_bytes,

@@ -69,6 +69,7 @@ static uint64_t record_run(struct conn *c, const struct piece *first, uint32_t c
         record->span_count = 1;
         record->spans[0] = span;
         record->marked = ecn_on_sent(&c->ecn, true);
+        record->load_bytes = conn_add_load(c, len, now_ns);
         rate_on_sent(&c->rate, record, in_flight);
     }
     c->is_last = false;

@@ -58,6 +58,8 @@ void conn_trace_metrics(const struct conn *c)
 
     event.state_to = status.mode;
     event.flags = status.corrections;
+    if (conn_policer_rate(c) > 0)
+        event.flags |= RDT_CORRECTION_POLICER;
     event.cwnd_bytes = c->cc.cwnd_bytes;
     event.in_flight_bytes = c->sent.in_flight_bytes;
     event.pacing_bps = c->cc.pacing_bps;

@@ -240,7 +240,7 @@ static void follow(struct rdt_endpoint *ep, struct conn *c, const struct rdt_arr
     if (memcmp(c->peer.ip, arrival->from.ip, sizeof c->peer.ip) != 0) {
         mtu_on_moved(&c->mtu);
         conn_on_mtu(c);
-        conn_on_moved(c, drawn.random);
+        conn_on_moved(c, &arrival->from, drawn.random);
     }
     c->peer = arrival->from;
     c->local = arrival->local;

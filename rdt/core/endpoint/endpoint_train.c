@@ -41,7 +41,7 @@ static size_t take_turn(struct rdt_endpoint *ep, struct conn *c, uint8_t *buf, s
     if (!conn_has_desk(c) && conn_wants_desk(c, ep->now_ns))
         endpoint_lend(ep, c);
     len = conn_next_train(c, ep->now_ns, buf, cap, out);
-    if (len > 0 && limiter_is_set(limiter))
+    if (len > 0 && limiter_applies(limiter, &c->booking))
         limiter_spend(limiter, limiter->has_admitted ? &c->booking : NULL, out, ep->now_ns);
     limiter->has_admitted = false;
     if (lender_is_wanted(&ep->env.lender))
