@@ -17,6 +17,9 @@ target_link_libraries(defaults-bench PRIVATE rdt::rdt gradwire_options Threads::
 if(TARGET rdt_shared)
   add_executable(map-case map_case.c mesh.c)
   target_link_libraries(map-case PRIVATE rdt_shared gradwire_options)
-  set_target_properties(map-case PROPERTIES
+  add_executable(shared-case shared_case.c mesh.c)
+  target_link_libraries(shared-case PRIVATE rdt_shared gradwire_options)
+  add_dependencies(map-case shared-case)
+  set_target_properties(map-case shared-case PROPERTIES
     RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tools)
 endif()

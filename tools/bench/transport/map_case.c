@@ -283,18 +283,6 @@ static void measure_exchanges(struct run *run, size_t count)
     close_run(run);
 }
 
-static uint64_t number(const char *text, uint64_t min, uint64_t max)
-{
-    char *end;
-    const uint64_t value = strtoull(text, &end, 10);
-
-    if (*end || value < min || value > max) {
-        fprintf(stderr, "%s: expected %" PRIu64 " to %" PRIu64 "\n", text, min, max);
-        exit(1);
-    }
-    return value;
-}
-
 int main(int argc, char **argv)
 {
     const bool is_request = argc == 5 && strcmp(argv[1], "request") == 0;
@@ -302,11 +290,11 @@ int main(int argc, char **argv)
     for (uint32_t i = 0; i < sizeof pattern; i++)
         pattern[i] = (uint8_t)(i * 2654435761u >> 13);
     if (argc == 4 && strcmp(argv[1], "stream") == 0) {
-        measure_stream(argv[2], number(argv[3], 1, STREAM_MS_MAX) * 1000000);
+        measure_stream(argv[2], mesh_number(argv[3], 1, STREAM_MS_MAX) * 1000000);
     } else if (is_request || (argc == 6 && strcmp(argv[1], "all-reduce") == 0)) {
-        const uint64_t ranks = is_request ? 2 : number(argv[5], 2, MESH_NODES_MAX);
-        const uint64_t size = number(argv[3], ranks, ranks * CHUNKS_MAX * CHUNK_BYTES);
-        const uint64_t count = number(argv[4], 1, EXCHANGES_MAX);
+        const uint64_t ranks = is_request ? 2 : mesh_number(argv[5], 2, MESH_NODES_MAX);
+        const uint64_t size = mesh_number(argv[3], ranks, ranks * CHUNKS_MAX * CHUNK_BYTES);
+        const uint64_t count = mesh_number(argv[4], 1, EXCHANGES_MAX);
         struct run *run = open_run(is_request ? REQUEST : ALL_REDUCE, argv[2], (int)ranks, 1);
 
         run->size = size;

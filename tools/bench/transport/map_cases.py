@@ -31,6 +31,10 @@ class Case(NamedTuple):
         return f"{self.suite}, {self.variant}, {self.path}, {self.loss_percent} % loss{bursts}"
 
     @property
+    def command(self) -> tuple[str, ...]:
+        return ("map-case", self.suite, *self.arguments)
+
+    @property
     def useful_share(self) -> float:
         """At most this share of the bytes that are sent can be delivered as payload."""
         return PAYLOAD_SHARE * (1 - self.loss_percent / 100)

@@ -3,12 +3,12 @@
 #include "mesh.h"
 
 #include <assert.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 enum {
-    START_NS = 1000000,
     DATAGRAM_BYTES = 1472,
     HEADER_BYTES = 28, /* IPv4 and UDP */
     SOCKET_BYTES = 8 << 20,
@@ -27,10 +27,22 @@ _Noreturn void mesh_fail(const char *what, const char *why)
     exit(1);
 }
 
-static void require(int err, const char *what)
+void mesh_require(int err, const char *what)
 {
     if (err)
         mesh_fail(what, rdt_strerror(err));
+}
+
+uint64_t mesh_number(const char *text, uint64_t min, uint64_t max)
+{
+    char *end;
+    const uint64_t value = strtoull(text, &end, 10);
+
+    if (*end || value < min || value > max) {
+        fprintf(stderr, "%s: expected %" PRIu64 " to %" PRIu64 "\n", text, min, max);
+        exit(1);
+    }
+    return value;
 }
 
 static struct rdt_addr address_of(int node)
@@ -43,10 +55,12 @@ static int node_at(const struct rdt_addr *address)
     return address->ip[sizeof address->ip - 1] - 1;
 }
 
-static void open_endpoint(struct mesh *mesh, int node)
+struct rdt_endpoint *mesh_open_endpoint(uint64_t seed, int node, enum rdt_cc cc)
 {
+    struct rdt_endpoint *ep;
     struct rdt_config config = {.size = sizeof config,
                                 .listen = true,
+                                .cc = cc,
                                 .connections_max = MESH_NODES_MAX,
                                 .datagram_max = DATAGRAM_BYTES,
                                 .datagram_first = DATAGRAM_BYTES,
@@ -55,9 +69,10 @@ static void open_endpoint(struct mesh *mesh, int node)
                                 .handshake_ns = timeout_ns,
                                 .send_fifo = true};
 
-    memcpy(config.entropy, &mesh->config.seed, sizeof mesh->config.seed);
-    config.entropy[sizeof mesh->config.seed + 1] = (uint8_t)(node + 1);
-    require(rdt_open(&mesh->nodes[node].ep, &config), "rdt_open");
+    memcpy(config.entropy, &seed, sizeof seed);
+    config.entropy[sizeof seed + 1] = (uint8_t)(node + 1);
+    mesh_require(rdt_open(&ep, &config), "rdt_open");
+    return ep;
 }
 
 static void open_links(struct mesh *mesh, int node)
@@ -77,10 +92,10 @@ static void open_links(struct mesh *mesh, int node)
     if (mesh->config.node_count > 2)
         down = (struct rdt_link_config){
             .rate_bps = up.rate_bps, .queue_bytes = up.queue_bytes, .overhead_bytes = HEADER_BYTES};
-    require(rdt_link_open(&self->uplink, &up, IN_FLIGHT_MAX), "rdt_link_open");
-    require(rdt_link_follow(self->uplink, &up, model, 0, mesh->now_ns), "rdt_link_follow");
-    require(rdt_link_open(&self->air, &air, 0), "rdt_link_open");
-    require(rdt_link_open(&self->downlink, &down, IN_FLIGHT_MAX), "rdt_link_open");
+    mesh_require(rdt_link_open(&self->uplink, &up, IN_FLIGHT_MAX), "rdt_link_open");
+    mesh_require(rdt_link_follow(self->uplink, &up, model, 0, mesh->now_ns), "rdt_link_follow");
+    mesh_require(rdt_link_open(&self->air, &air, 0), "rdt_link_open");
+    mesh_require(rdt_link_open(&self->downlink, &down, IN_FLIGHT_MAX), "rdt_link_open");
     rdt_link_model_free(model);
 }
 
@@ -90,9 +105,9 @@ void mesh_open(struct mesh *mesh, const struct mesh_config *config)
 
     assert(count >= 2);
     assert(count <= MESH_NODES_MAX);
-    *mesh = (struct mesh){.config = *config, .now_ns = START_NS};
+    *mesh = (struct mesh){.config = *config, .now_ns = MESH_START_NS};
     for (int node = 0; node < count; node++) {
-        open_endpoint(mesh, node);
+        mesh->nodes[node].ep = mesh_open_endpoint(config->seed, node, RDT_CC_AUTO);
         open_links(mesh, node);
         mesh->nodes[node].wake_ns = RDT_FOREVER;
     }
@@ -102,7 +117,8 @@ void mesh_open(struct mesh *mesh, const struct mesh_config *config)
         for (int peer = node + 1; peer < count; peer++) {
             const struct rdt_addr to = address_of(peer);
 
-            require(rdt_connect(self->ep, &to, mesh->now_ns, &self->conns[peer]), "rdt_connect");
+            mesh_require(rdt_connect(self->ep, &to, mesh->now_ns, &self->conns[peer]),
+                         "rdt_connect");
         }
     }
     while (mesh->connected_count < count * (count - 1))
@@ -136,24 +152,27 @@ static void on_event(struct mesh *mesh, int node, const struct rdt_event *event)
     }
 }
 
-static void send_packets(struct mesh *mesh, int node)
+uint64_t mesh_send_packets(struct rdt_endpoint *ep, struct rdt_addr from, struct rdt_link *link,
+                           uint64_t now_ns)
 {
     static uint8_t bytes[65536];
     struct rdt_train batch;
+    uint64_t sent_bytes = 0;
 
-    while (rdt_next_train(mesh->nodes[node].ep, mesh->now_ns, bytes, sizeof bytes, &batch)) {
+    while (rdt_next_train(ep, now_ns, bytes, sizeof bytes, &batch)) {
         for (size_t at = 0; at < batch.len; at += batch.segment_len) {
             const size_t left = batch.len - at;
-            const struct rdt_arrival packet = {.from = address_of(node),
+            const struct rdt_arrival packet = {.from = from,
                                                .local = batch.to,
                                                .bytes = bytes + at,
                                                .len = left < batch.segment_len ? left
                                                                                : batch.segment_len};
 
-            rdt_link_put(mesh->nodes[node].uplink, &packet, mesh->now_ns);
-            mesh->sent_bytes += packet.len + HEADER_BYTES;
+            rdt_link_put(link, &packet, now_ns);
+            sent_bytes += packet.len + HEADER_BYTES;
         }
     }
+    return sent_bytes;
 }
 
 static void run_node(struct mesh *mesh, int node)
@@ -178,7 +197,7 @@ static void run_node(struct mesh *mesh, int node)
         on_event(mesh, node, &event);
     if (mesh->is_app_running)
         self->wake_ns = mesh->config.app.on_iteration(mesh->config.app.ctx, node);
-    send_packets(mesh, node);
+    mesh->sent_bytes += mesh_send_packets(self->ep, address_of(node), self->uplink, now_ns);
 }
 
 static uint64_t least(uint64_t a, uint64_t b)
@@ -216,6 +235,6 @@ bool mesh_send(struct mesh *mesh, int from, int to, const struct rdt_message *me
     const int err = rdt_send(self->ep, self->conns[to], message, mesh->now_ns);
 
     if (err != RDT_EAGAIN)
-        require(err, "rdt_send");
+        mesh_require(err, "rdt_send");
     return err == 0;
 }

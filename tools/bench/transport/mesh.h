@@ -14,7 +14,7 @@
 #include <rdt/link.h>
 #include <rdt/rdt.h>
 
-enum { MESH_NODES_MAX = 8 };
+enum { MESH_NODES_MAX = 8, MESH_START_NS = 1000000 };
 
 /* The program that runs on every node. */
 struct mesh_app {
@@ -61,6 +61,20 @@ void mesh_step(struct mesh *mesh);
 /* Returns false if the connection's send queue is full.  The body is borrowed until mesh_close. */
 bool mesh_send(struct mesh *mesh, int from, int to, const struct rdt_message *message);
 
+/* ---------- parts for a network of a different shape ---------- */
+
+struct rdt_endpoint *mesh_open_endpoint(uint64_t seed, int node, enum rdt_cc cc);
+
+/* Puts all that the endpoint has to send into the link.  Returns its bytes, with headers. */
+uint64_t mesh_send_packets(struct rdt_endpoint *ep, struct rdt_addr from, struct rdt_link *link,
+                           uint64_t now_ns);
+
 _Noreturn void mesh_fail(const char *what, const char *why);
+
+/* Fails if librdt's status `err` is not 0. */
+void mesh_require(int err, const char *what);
+
+/* Reads an argument of the program, or fails. */
+uint64_t mesh_number(const char *text, uint64_t min, uint64_t max);
 
 #endif

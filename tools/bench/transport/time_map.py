@@ -3,12 +3,14 @@
 """Maps librdt's time over the ideal on links with loss, jitter and bunches, in virtual time.
 
 The results are the same on any machine, however busy. docs/benchmarks/transport.md defines the figures,
-and map_cases.py has the links and the ideal times. A stream is timed after its first fifth, with two seeds. The time of
+map_cases.py has the links and the ideal times, and map_shares.py the bottlenecks that several flows share.
+A stream is timed after its first fifth, with two seeds. The time of
 an exchange is the mean of 12 to 400, so a change of the library can move a lossy case by chance.
 Build the target map-case first, and set GRADWIRE_BUILD if the build directory is not `build`.
 """
 
 import argparse
+import itertools
 import json
 import math
 import os
@@ -22,24 +24,32 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "common"))
 import map_chart  # noqa: E402
+import map_shares  # noqa: E402
 import records  # noqa: E402
 from map_cases import SUITES, Case  # noqa: E402
+from map_shares import SHARED_CASES, SharedCase  # noqa: E402
 from records import Record  # noqa: E402
 
 PAGE = records.ROOT / "docs/benchmarks/transport.md"
 BEGIN, END = "<!-- tools/bench/transport/time_map.py writes from here -->\n", "<!-- to here -->\n"
+BEGIN_SHARED = "<!-- tools/bench/transport/time_map.py writes the shared bottlenecks from here -->\n"
 TOLERANCE = 0.05  # A case is named if it has become slower by more than this share.
 
-Results = dict[str, Record]  # Each case's name leads to "ratio" and "extra", or to "error".
+CASES: list[Case | SharedCase] = [*itertools.chain(*SUITES.values()), *SHARED_CASES]
+
+Results = dict[str, Record]  # Each case's name leads to its figures, or to "error".
 
 
-def run_case(case: Case, program: Path, library: Path | None) -> Record:
+def run_case(case: Case | SharedCase, programs: Path, library: Path | None) -> Record:
     environment = os.environ | ({"LD_PRELOAD": str(library.resolve())} if library else {})
-    done = subprocess.run([program, case.suite, *case.arguments], env=environment, capture_output=True, text=True)
+    program, *arguments = case.command
+    done = subprocess.run([programs / program, *arguments], env=environment, capture_output=True, text=True)
     # The loader only warns of a library that it cannot load, and then takes this build's.
     if done.returncode or done.stderr:
         return {"error": done.stderr.strip() or f"exit code {done.returncode}"}
     figures = json.loads(done.stdout)
+    if isinstance(case, SharedCase):
+        return case.result(figures)
     if figures.get("timed_bytes") == 0:
         return {"error": "nothing was delivered after the warm-up"}
     result = {"extra": figures["sent_bytes"] * case.useful_share / figures["payload_bytes"] - 1}
@@ -90,6 +100,18 @@ def table(results: Results, baseline: Results | None) -> Iterator[str]:
         yield f"| {' | '.join(cells)} |"
 
 
+def print_tables(results: Results, baseline: Results | None) -> None:
+    print("", *table(results, baseline), "", *map_shares.table(results, baseline), sep="\n")
+
+
+def _outcome(result: Record) -> str:
+    if "error" in result:
+        return str(result["error"])
+    if "used" in result:
+        return f"{result['used']:.0%} of the link, and {result['cubic']:.0%} for CUBIC"
+    return f"{result['ratio']:.2f}, with {result['extra']:.0%} extra bytes"
+
+
 def load(path: Path) -> tuple[str, Results]:
     """Returns the label and the results."""
     lines = records.load(path, "label", "case")
@@ -101,7 +123,7 @@ def measure(args: argparse.Namespace) -> int:
     program = build / "bin-tools/map-case"
     if not program.exists():
         sys.exit(f"{program} is missing; run: cmake --build {build} --target map-case")
-    cases = [case for suite in SUITES.values() for case in suite if args.only in case.name]
+    cases = [case for case in CASES if args.only in case.name]
     if not cases:
         sys.exit(f"--only {args.only}: no case has that in its name; one is '{SUITES['stream'][0].name}'")
     label = args.label or (args.library.resolve().name if args.library else f"commit {records.setup(build)['Commit']}")
@@ -110,49 +132,63 @@ def measure(args: argparse.Namespace) -> int:
     try:
         with args.file.open("w") as file:
             for case, result in zip(
-                cases, pool.map(lambda case: run_case(case, program, args.library), cases), strict=True
+                cases, pool.map(lambda case: run_case(case, program.parent, args.library), cases), strict=True
             ):
                 results[case.name] = result
                 print(json.dumps({"label": label, "case": case.name} | result), file=file, flush=True)
-                outcome = result.get("error") or f"{result['ratio']:.2f}, with {result['extra']:.0%} extra bytes"
-                print(f"{case.name}: {outcome}", flush=True)
+                print(f"{case.name}: {_outcome(result)}", flush=True)
     finally:
         pool.shutdown(cancel_futures=True)
-    print("", *table(results, None), sep="\n")
+    print_tables(results, None)
     return int(any("error" in result for result in results.values()))
 
 
 def compare(args: argparse.Namespace) -> int:
     (old_label, baseline), (new_label, results) = load(args.baseline), load(args.file)
     shares = slowdowns(results, baseline)
-    if not shares:
+    if not shares and not any(case.name in results and case.name in baseline for case in SHARED_CASES):
         sys.exit(f"nothing to compare; no case of {args.file} has a result in {args.baseline}")
     slower = [name for name, share in shares.items() if share > TOLERANCE]
     for name in slower:
         print(f"{name}: {_ratio(results[name]):.2f}, was {_ratio(baseline[name]):.2f} ({shares[name]:+.0%})")
     print(f"{len(slower)} of {len(shares)} cases are over {TOLERANCE:.0%} slower. Cells have {new_label}; {old_label}.")
-    print("", *table(results, baseline), sep="\n")
-    return int(bool(slower))
+    losses = list(map_shares.losses(results, baseline, TOLERANCE))
+    for loss in losses:
+        print(loss)
+    print_tables(results, baseline)
+    return int(bool(slower or losses))
+
+
+def _replace(page: str, begin: str, lines: list[str]) -> str:
+    before, _, rest = page.partition(begin)
+    _, end, after = rest.partition(END)
+    if not end:
+        sys.exit(f"{PAGE}: expected the line {begin.strip()}, and later {END.strip()}")
+    return "\n".join([before + begin, *lines, "", END + after])
 
 
 def publish(args: argparse.Namespace) -> int:
+    """Results of the shared bottlenecks alone replace only their own table."""
     (old_label, baseline), (new_label, results) = load(args.baseline), load(args.file)
+    is_shared_only = results.keys() <= {case.name for case in SHARED_CASES}
     for path, side in ((args.baseline, baseline), (args.file, results)):
-        if missing := [case.name for cases in SUITES.values() for case in cases if case.name not in side]:
+        if missing := [case.name for case in (SHARED_CASES if is_shared_only else CASES) if case.name not in side]:
             sys.exit(f"{path} lacks {len(missing)} cases, such as '{missing[0]}'; measure it without --only")
-    before, _, rest = PAGE.read_text().partition(BEGIN)
-    _, end, after = rest.partition(END)
-    if not end:
-        sys.exit(f"{PAGE}: expected the line {BEGIN.strip()}, and later {END.strip()}")
-    picture = PAGE.with_name("transport-map.svg")
-    picture.write_text(map_chart.draw(results))
-    lines = [
-        f"![librdt's time over the ideal and its extra bytes, for each link and loss]({picture.name})\n",
-        f"The picture shows {new_label}. In the table, the figure after a semicolon is that of {old_label}.\n",
-        *table(results, baseline),
-    ]
-    PAGE.write_text("\n".join([before + BEGIN, *lines, "", END + after]))
-    print(f"wrote {PAGE} and {picture}")
+    semicolon = f"the figure after a semicolon is that of {old_label}.\n"
+    lines = [f"The table shows {new_label}, and {semicolon}", *map_shares.table(results, baseline)]
+    page = _replace(PAGE.read_text(), BEGIN_SHARED, lines)
+    if not is_shared_only:
+        picture = PAGE.with_name("transport-map.svg")
+        lines = [
+            f"![librdt's time over the ideal and its extra bytes, for each link and loss]({picture.name})\n",
+            f"The picture shows {new_label}. In the table, {semicolon}",
+            *table(results, baseline),
+        ]
+        page = _replace(page, BEGIN, lines)
+        picture.write_text(map_chart.draw(results))
+        print(f"wrote {picture}")
+    PAGE.write_text(page)
+    print(f"wrote {PAGE}")
     return 0
 
 
@@ -169,7 +205,7 @@ def parse() -> argparse.Namespace:
 
     for run, description in (
         (compare, f"name the cases that are over {100 * TOLERANCE:.0f} %% slower; exits with 1 if there are any"),
-        (publish, "write the picture and the table of the results page"),
+        (publish, "write the picture and the tables of the results page"),
     ):
         command = commands.add_parser(run.__name__, help=description)
         command.add_argument("baseline", type=Path, help="the results of an earlier build")
