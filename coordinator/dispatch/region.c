@@ -13,7 +13,9 @@ enum {
     BISECTIONS = 48,
     SURVEYS_PER_ROUND = 16, /* in which each node takes a region */
     SURVEY_AGE_MAX_NS = 500000000,
-    DEVICE_WAIT_NS = 1000000000 /* for its first slice, which a slow link can delay without limit */
+    /* For a device's first slice, which may never come.  A wait then ends only at a tick. */
+    DEVICE_WAIT_MIN_NS = 100000000,
+    DEVICE_WAIT_MAX_NS = 1000000000
 };
 
 /* Speeds that differ by less than this count as equal, which keeps the regions rectangular. */
@@ -209,8 +211,14 @@ uint64_t region_size(const struct scheduler *scheduler, const struct node_queue 
 
 bool region_awaits_device(const struct node_queue *node, const struct operation *operation)
 {
-    return has_unknown_share(node, operation) &&
-           node->members->now < operation->running_since_ns + DEVICE_WAIT_NS;
+    if (!has_unknown_share(node, operation))
+        return false;
+    const struct block tile = operation_typical_tile(operation).block;
+    const double tile_ns = block_cost(&tile) / speed_for(&node->speed, &tile);
+    const double waited_ns = (double)(node->members->now - operation->running_since_ns);
+
+    /* A tile that the device should have had delays the end by no more than its own time. */
+    return tile_ns >= DEVICE_WAIT_MIN_NS && waited_ns < fmin(tile_ns, DEVICE_WAIT_MAX_NS);
 }
 
 uint64_t region_part_size(const struct node_queue *node, const struct operation *operation,

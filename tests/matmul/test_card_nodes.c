@@ -20,6 +20,7 @@ static struct block search_of(uint64_t rows, uint64_t values)
 }
 
 static const struct block large_product = {.batch = 1, .m = 8192, .n = 8192, .k = 8192};
+static const struct block small_product = {.batch = 1, .m = 1024, .n = 1024, .k = 1024};
 
 /* A search's bytes take longer, because the CPU rounds them. */
 static struct model_costs card_of(double speed, struct block block)
@@ -62,6 +63,25 @@ START_TEST(card__is_not_delayed_by_slow_nodes)
         ck_assert_msg(seconds < 1.05 * alone.seconds, "%u nodes take %g s, and the card alone %g s",
                       nodes, seconds, alone.seconds);
     }
+}
+END_TEST
+
+/* By the guess for its card, the first node is too slow for any tile, so it is never timed. */
+START_TEST(card__that_gets_no_tile_delays_no_short_job)
+{
+    const struct block block = _i == 0 ? search_of(3000, 128) : small_product;
+    struct scenario scenario = card_scenario(3, block, 1);
+    const struct model_costs costs = card_of(1000, block);
+
+    scenario.nodes[0].threads = 1;
+    for (uint32_t i = 1; i < scenario.nodes_count; i++) {
+        scenario.nodes[i].threads = 32;
+        scenario.nodes[i].cost_ns /= 16;
+    }
+    const double without_s = model_run(&scenario, &(struct model_costs){0}).seconds;
+    const double seconds = model_run(&scenario, &costs).seconds;
+    ck_assert_msg(seconds < without_s + 0.01, "%g s, and without the card %g s", seconds,
+                  without_s);
 }
 END_TEST
 
@@ -118,6 +138,7 @@ int main(void)
     SRunner *runner = srunner_create(suite);
 
     tcase_add_loop_test(tcase, card__is_not_delayed_by_slow_nodes, 0, 4);
+    tcase_add_loop_test(tcase, card__that_gets_no_tile_delays_no_short_job, 0, 2);
     tcase_add_test(tcase, card__gets_large_tiles_and_slices);
     tcase_add_test(tcase, card__leaves_tiles_that_every_node_can_compute);
     tcase_add_test(tcase, card__gets_the_share_that_its_bus_allows);
