@@ -702,6 +702,14 @@ static bool on_device_changed(struct node_queue *node, bool has_device)
     return true;
 }
 
+/* A command's tiles may have grown for a device.  A service takes nodes with any memory. */
+static uint64_t needed_now(const struct dispatcher *d)
+{
+    const uint64_t planned = d->config.welcome.needed;
+
+    return planned > 0 && d->first && d->first->needed > planned ? d->first->needed : planned;
+}
+
 static bool on_capacity(struct dispatcher *d, struct node_queue *node, const struct input *input)
 {
     const struct message_capacity *capacity = &input->head.capacity;
@@ -715,6 +723,11 @@ static bool on_capacity(struct dispatcher *d, struct node_queue *node, const str
         capacity->memory_bytes < d->config.welcome.needed ||
         (input->body_len != 0 && input->body_len != sizeof working_max))
         return false;
+    /* They grew after its WELCOME.  It will join again, and learn what it needs. */
+    if (capacity->memory_bytes < needed_now(d)) {
+        member_drop(&d->life.members, node->member, MEMBER_NO_MEMORY);
+        return true;
+    }
     if (input->body_len > 0)
         memcpy(&working_max, input->body, sizeof working_max);
     warn_of_kernel(d, node->member, capacity->kernel_slowdown);
@@ -797,9 +810,7 @@ static void on_welcome(void *job, struct member *member, struct action *welcome)
     uint8_t body[BLOCK_BODY_MAX];
 
     (void)member;
-    /* The tiles may have grown for a device. */
-    if (terms.needed > 0 && d->first && d->first->needed > terms.needed)
-        terms.needed = d->first->needed;
+    terms.needed = needed_now(d);
     welcome->head.welcome.purpose = PURPOSE_PRODUCT;
     welcome->head.welcome.fingerprint = d->config.fingerprint;
     actions_copy_body(d->life.members.out, welcome, body, block_welcome_encode(&terms, body));

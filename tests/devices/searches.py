@@ -3,6 +3,7 @@
 
 import os
 import re
+import signal
 import sys
 from pathlib import Path
 
@@ -122,6 +123,24 @@ def large_tiles():
         assert place.report["blocks"] == tiles and place.report["blocks_resumed"] > 0, place.report
 
 
+def small_node():
+    """A node that was welcomed before the tiles grew must leave if they do not fit, instead of idling."""
+    with Search() as place:
+        place.save(a=normal(9000, 256))
+        run, port = place.listen(1, "a.npy", "--top", 5)
+        small = place.node(port, "--memory", 3, "--impair", "delay=300ms")
+        wait_for(small, "joined")
+        small.send_signal(signal.SIGSTOP)  # This holds back its delayed READY.
+        with_card = place.node(port, *GPU)
+        wait_for(run, "begin")
+        with_card.kill()
+        small.send_signal(signal.SIGCONT)
+        small.wait(60)
+        # If its READY has left after all, the tiles are small, and it finishes the search.
+        log = small.log.read_text()
+        assert "not enough memory" in log or place.result(run), log
+
+
 def automatic():
     """Under `auto`, a node starts its card only for a long search."""
     with Search() as place:
@@ -156,5 +175,15 @@ def cluster():
 
 
 if __name__ == "__main__":
-    cases = (same_bytes, opencl, lost_card, refusals, resumed_without_the_card, large_tiles, automatic, cluster)
+    cases = (
+        same_bytes,
+        opencl,
+        lost_card,
+        refusals,
+        resumed_without_the_card,
+        large_tiles,
+        small_node,
+        automatic,
+        cluster,
+    )
     main({case.__name__: case for case in cases})
