@@ -40,8 +40,7 @@ target. Both sides run until SIGINT, SIGTERM or SIGHUP.
 Half-closes and resets are passed on, and a connection that is not read delays
 no other. Connections outlast an outage that is shorter than the timeout. After
 a longer one, or when a side stops, they are reset, and the client connects
-again by itself. A listener that restarts needs its earlier key for that, from
-*--key-file* or *RDT_KEY*.
+again by itself.
 
 # KEYS
 
@@ -49,10 +48,14 @@ With a key, data is encrypted and authenticated. The first of these applies:
 *--key-file*, *--plain*, and the environment variable *RDT_KEY*, which holds what
 a key file would. Without any of them:
 
-- A listener makes a key that lasts until it exits, and prints the command for the
+- A listener makes a new key, and prints the command for the
   other side, also with *--quiet*. That command passes the key in *RDT_KEY*,
   which other users cannot see. If the listener has several addresses, you may
   have to replace the one in the command.
+- A tunnel's listener also saves that key, unless its port is 0, and uses it again
+  with the same host name, address and target. It prints the file's name, which is
+  in _$XDG_STATE_HOME/rdt-cat_ or _~/.local/state/rdt-cat_. To revoke the key, stop
+  the listener and delete that file.
 - Connecting is refused.
 
 This holds on loopback too, which every user of the machine can reach.
@@ -105,7 +108,7 @@ holds the command for as long as the listener runs.
 	share its limit. To limit both directions, give it to both sides.
 
 *-q*, *--quiet*
-	Print only errors.
+	Print only errors, and how to use a key that the listener made.
 
 *--impair* _LINK_
 	Pass received packets through a simulated link; see *rdt_link_parse*(3) and

@@ -2,6 +2,7 @@
 /* rdt-cat's command line and connection setup. */
 #include "invite.h"
 #include "relay.h"
+#include "tunnel/saved_key.h"
 #include "tunnel/tunnel.h"
 
 #include <errno.h>
@@ -23,6 +24,7 @@ enum {
     REJECTIONS_POLL_NS = 250000000,
     FIRST_FREE_PORT = 1024,
     PRIVILEGED_PORT_OFFSET = 8000, /* 22 becomes 8022 */
+    NOTE_MAX = PATH_MAX + 100,
 };
 
 static const char usage[] =
@@ -330,10 +332,29 @@ static int report_setup_failure(int err, const char *why)
     return err == RDT_EINVAL ? EXIT_USAGE : EXIT_NO_CONNECTION;
 }
 
+/* Replaces a new key by the one that this command used before, and writes a line for the user. */
+static void keep_key(const struct options *o, uint8_t key[RDT_KEY_BYTES], char note[NOTE_MAX])
+{
+    char path[PATH_MAX], why[400] = "port 0 changes with each start";
+    const char *colon = strrchr(o->address, ':');
+    const bool has_fixed_port = colon && strtoul(colon + 1, NULL, 10) > 0;
+
+    if (has_fixed_port && saved_key_find(path, o->address, o->to, why, sizeof why) == 0) {
+        read_key(path, key);
+        snprintf(note, NOTE_MAX, "a restart keeps this key, until you delete %s", path);
+        return;
+    }
+    snprintf(note, NOTE_MAX, "a restart makes a different key, unless you give --key-file: %s",
+             why);
+}
+
 /* Wipes the key, and returns the exit status. */
 static int run_tunnel(const struct options *o, uint8_t key[RDT_KEY_BYTES], enum key_source source)
 {
-    char why[400] = "";
+    char why[400] = "", note[NOTE_MAX];
+
+    if (source == KEY_NEW)
+        keep_key(o, key, note);
     const struct rdt_config endpoint = endpoint_config(o, key);
     const struct tunnel_config config = {.address = o->address,
                                          .tcp_address = o->listen ? o->to : o->from,
@@ -361,10 +382,8 @@ static int run_tunnel(const struct options *o, uint8_t key[RDT_KEY_BYTES], enum 
         tunnel_close(tunnel);
         return report_setup_failure(err, why);
     }
-    if (source == KEY_NEW && !o->quiet)
-        fputs("a restart makes a different key, unless you pass one with --key-file "
-              "or " INVITE_VARIABLE "\n",
-              stderr);
+    if (source == KEY_NEW)
+        fprintf(stderr, "%s\n", note);
     err = tunnel_run(tunnel);
     tunnel_close(tunnel);
     if (err == RDT_EREFUSED)

@@ -35,6 +35,7 @@ class Machines:
         self.path = yard.path / "files"
         self.path.mkdir()
         yard.env["PATH"] = f"{BIN}:/usr/bin:/bin"
+        yard.env["XDG_STATE_HOME"] = str(self.path)
         for name in [name for name in yard.env if name == "RDT_KEY" or name.lower().endswith("_proxy")]:
             del yard.env[name]
         yard.net("up", "lab", "--nodes", 2, "--link", LINK)

@@ -62,9 +62,11 @@ class Case(unittest.TestCase):
         self.threads = self.enterContext(ThreadPoolExecutor(32))
         self.target = self.enterContext(socket.create_server(("127.0.0.1", 0), backlog=4096))
         self.target_port = self.target.getsockname()[1]
+        self.state = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
 
     def start(self, *words, key=KEY, wrapper=(), stderr=subprocess.PIPE):
         environment = {name: value for name, value in os.environ.items() if name != "RDT_KEY"}
+        environment["XDG_STATE_HOME"] = str(self.state)
         process = subprocess.Popen(
             [*wrapper, CAT, *map(str, words)],
             env=environment | ({"RDT_KEY": key} if key else {}),
@@ -91,6 +93,18 @@ class Case(unittest.TestCase):
 
     def listener(self, *options, port=0, **settings):
         return self.serve("--listen", f"127.0.0.1:{port}", "--to", self.target_port, *options, **settings)
+
+    def keyless_listener(self, port, **settings):
+        """Its `key` is the one that it shows, and its `note` is the line after that."""
+        process = self.listener(port=port, key=None, **settings)
+        command = pathlib.Path(self.wait_for(process, r"cat (/proc/\S+)")[1]).read_text()
+        process.key, process.note = re.match(r"RDT_KEY=(\w+)", command)[1], process.stderr.readline()
+        return process
+
+    def restart(self, listener, **settings):
+        listener.terminate()
+        listener.wait()
+        return self.keyless_listener(listener.port, **settings)
 
     def client(self, listener, *options, **settings):
         return self.serve(f"127.0.0.1:{listener.port}", "--from", 0, *options, **settings)
@@ -142,6 +156,15 @@ class Quick(Case):
         self.assertEqual((program, option, int(port)), ("rdt-cat", "--from", self.target_port + 1))
         self.exchange(*self.connect(self.serve(address, option, ":0", key=key)))
 
+    def test_the_same_command_restarts_a_listener_with_its_key(self):
+        first = self.restart(self.listener())
+        client = self.client(first, key=first.key)
+        self.exchange(*self.connect(client))
+        second = self.restart(first)
+        self.assertEqual(second.key, first.key)
+        self.wait_for(client, "connecting again")
+        self.exchange(*self.connect(client))
+
     def test_endings_arrive_as_they_were_sent(self):
         _, client = self.tunnel()
         for step in 1, -1:
@@ -175,7 +198,7 @@ class Quick(Case):
         self.target_port = closed.getsockname()[1]
         listener, client = self.tunnel()
         self.assert_refused(client)
-        self.wait_for(listener, "cannot connect to .*refused")
+        self.wait_for(listener, f"cannot connect to 127.0.0.1:{self.target_port}: .*refused")
         self.wait_for(client, "target refused")
         closed.listen()
         self.target = closed
@@ -268,6 +291,38 @@ class Long(Case):
             for end in ends:
                 self.assert_reset(end)
             self.exchange(*self.connect(client))
+
+    def test_a_saved_key_is_private_and_serves_one_target_until_it_is_deleted(self):
+        on_any_port = self.keyless_listener(0)
+        self.assertEqual(list(self.state.iterdir()), [])
+        first = self.restart(on_any_port)
+        (path,) = (self.state / "rdt-cat").iterdir()
+        self.assertIn(str(path), first.note)
+        self.assertEqual([each.stat().st_mode & 0o777 for each in (path, path.parent)], [0o600, 0o700])
+        path.unlink()
+        second = self.restart(first)
+        self.target_port = self.enterContext(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
+        third = self.restart(second)
+        self.assertEqual(len({each.key for each in (on_any_port, first, second, third)}), 4)
+
+    def test_a_listener_without_a_private_directory_warns_and_makes_a_new_key(self):
+        listener = self.restart(self.listener())
+        (self.state / "rdt-cat").chmod(0o777)
+        for wrapper, why in ((), "a different user"), (("env", "XDG_STATE_HOME=state", "HOME="), "absolute path"):
+            saved_key, listener = listener.key, self.restart(listener, wrapper=wrapper)
+            self.assertNotEqual(listener.key, saved_key)
+            self.assertIn(why, listener.note)
+            self.exchange(*self.connect(self.client(listener, key=listener.key)))
+
+    def test_a_listener_with_little_address_space_serves_fewer_clients(self):
+        if b"__asan_init" in (program := CAT.read_bytes()) or b"__tsan_init" in program:
+            self.skipTest("a sanitizer reserves terabytes")
+        limited = ["sh", "-c", 'ulimit -v 200000 && exec "$@"', "sh"]
+        listener = self.start("--listen", "127.0.0.1:0", "--to", self.target_port, wrapper=limited)
+        self.wait_for(listener, r"memory suffices for \d+ of the usual 64 clients")
+        listener.port = int(self.wait_for(listener, r"^listening on .*:(\d+)")[1])
+        data = random.Random(4).randbytes(3_000_000)
+        self.exchange(*self.connect(self.client(listener, wrapper=limited)), data, data)
 
     def test_a_killed_client_resets_connections(self):
         listener, client = self.tunnel()

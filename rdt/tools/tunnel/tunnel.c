@@ -31,6 +31,7 @@ struct tunnel {
     struct tunnel_config config;
     struct addresses listener;
     struct addresses tcp_side;
+    char on_loopback[NAME_LEN_MAX]; /* the name of tcp_side, if the user gave only a port */
     struct rdt_uring *driver;
     struct rdt_endpoint *ep;
     struct stream_context context;
@@ -78,12 +79,11 @@ static int resolve_all(struct tunnel *t, char *why, size_t why_cap)
     const char *text = t->config.tcp_address;
     const char *port = text + (text[0] == ':');
     const bool has_host = port[strspn(port, "0123456789")] != '\0';
-    char on_loopback[NAME_LEN_MAX];
 
     t->listener.name = t->config.address;
-    t->tcp_side.name = text;
-    snprintf(on_loopback, sizeof on_loopback, "127.0.0.1:%s", port);
-    int err = resolve(&t->tcp_side, has_host ? text : on_loopback, why, why_cap);
+    snprintf(t->on_loopback, sizeof t->on_loopback, "127.0.0.1:%s", port);
+    t->tcp_side.name = has_host ? text : t->on_loopback;
+    int err = resolve(&t->tcp_side, t->tcp_side.name, why, why_cap);
 
     if (!err)
         err = resolve(&t->listener, t->config.address, why, why_cap);
@@ -129,6 +129,25 @@ static int derive_reset_key(const struct tunnel *t, struct rdt_config *config)
     return err;
 }
 
+/* Each possible client takes address space from the start, which ulimit -v may deny. */
+static int open_within_memory(struct tunnel *t, struct rdt_config *config)
+{
+    int err = rdt_open(&t->ep, config);
+
+    if (err != RDT_ENOMEM || !t->config.listen)
+        return err;
+    while (err == RDT_ENOMEM && config->connections_max > 1) {
+        config->connections_max /= 2;
+        err = rdt_open(&t->ep, config);
+    }
+    if (err)
+        return err;
+    config->why[0] = '\0';
+    fprintf(stderr, "rdt-cat: warning: the memory suffices for %u of the usual %d clients\n",
+            (unsigned)config->connections_max, CLIENTS_MAX);
+    return 0;
+}
+
 static int open_endpoint(struct tunnel *t, char *why, size_t why_cap)
 {
     struct rdt_config config = *t->config.endpoint;
@@ -149,7 +168,7 @@ static int open_endpoint(struct tunnel *t, char *why, size_t why_cap)
     if (!err && t->config.listen)
         err = derive_reset_key(t, &config);
     if (!err)
-        err = rdt_open(&t->ep, &config);
+        err = open_within_memory(t, &config);
     rdt_wipe(&config, sizeof config);
     return err;
 }
