@@ -17,7 +17,7 @@ from xml.etree import ElementTree
 sys.dont_write_bytecode = True
 ROOT = Path(__file__).resolve().parents[2]
 BUILD = Path(sys.argv.pop(1)).resolve()
-sys.path.insert(1, str(ROOT / "tools/bench/transport"))
+sys.path[1:1] = [str(ROOT / "tools/bench/transport"), str(ROOT / "tools/bench/common")]
 from map_cases import SUITES  # noqa: E402
 from map_shares import SHARED_CASES  # noqa: E402
 
