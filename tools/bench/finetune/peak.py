@@ -21,6 +21,7 @@ from gradwire.torch._common._allocations import Allocations
 from gradwire.torch._internals import fake_tensors, observe_operations, tensors_in
 from gradwire.torch._lm import _row_check, _whole
 from gradwire.torch._lm._architecture import build
+from gradwire.torch._lm._attention import Row
 from gradwire.torch._lm._language import Checkpoint, LanguageModel
 from gradwire.torch._lm._rows import Pass
 from shapes import SHAPES, config_of
@@ -46,6 +47,9 @@ def count(name: str, free_gib: float, tokens: int, ram_gib: float, device: torch
         return {"Method": choice.reason}
     model = WithoutFiles(build(config), Checkpoint(config), lora_of(choice.settings, config), device, seed=None)
     allocations = Allocations()
+    # Without them, transformers would build a mask on fake tensors that it never needs on real ones.
+    positions = torch.arange(tokens)[None] if planner.footprint.has_rows else None
+    row = None if positions is None else Row(positions, device, method.dtype)
 
     def observe(arguments: Any, result: Any) -> None:
         allocations.observe(arguments, [tensor for tensor in tensors_in(result) if tensor.device.type == device.type])
@@ -61,7 +65,8 @@ def count(name: str, free_gib: float, tokens: int, ram_gib: float, device: torch
         for tensor in whole.parameters:  # as after an earlier pass
             tensor.grad = torch.empty_like(tensor)
         sample = torch.zeros(1, tokens, dtype=torch.long)
-        whole.run_passes([Pass(sample, sample)] * max(1, method.joint_passes), 1, lambda _: None)
+        with mock.patch.object(_whole, "Row", return_value=row):
+            whole.run_passes([Pass(sample, sample, positions)] * max(1, method.joint_passes), 1, lambda _: None)
         held.clear()
     return {"Counted": f"{allocations.peak / 2**30:.2f}", "Estimated": f"{planner.tensor_bytes(method) / 2**30:.2f}",
             "RAM": f"{planner.ram_bytes(method) / 2**30:.1f}",
