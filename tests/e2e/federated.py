@@ -539,6 +539,10 @@ def refusals():
             error = place.train("bad", "--listen", "127.0.0.1:0", "--set", setting, expect=2)[1]
             one_line(error, setting.split("=")[0] + ": ")
         one_line(place.train("bad", "--standalone", 0, expect=2)[1], "--offer")
+        for name in ("adam", "adamw", "rmsprop"):
+            words = ("--set", "train.federated.fraction=0.5", "--set", f"train.optimizer.name={name}")
+            error = place.train("bad", "--listen", "127.0.0.1:0", *words, expect=2)[1]
+            one_line(error, "train.federated.fraction: .*use sgd")
 
 
 def stop_and_resume():
