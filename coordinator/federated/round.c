@@ -566,7 +566,11 @@ static void on_summed(struct federation *fed)
         on_evaluated(fed);
         break;
     }
-    fed->aborts = fed->reshuffles = 0;
+    /* The round goes on after a probe, and must not sum the same batches again. */
+    if (fed->is_probe)
+        fed->reshuffles += !fed->plan.only_measures;
+    else
+        fed->aborts = fed->reshuffles = 0;
     aggregation_close(aggregation);
 }
 

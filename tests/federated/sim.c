@@ -44,6 +44,7 @@ static struct world {
     enum { FORGETS_NOTHING, SITES_FORGET, HUB_FORGETS, MEMORIES } memory; /* of the groups */
     char groups[4 * STUDY_SITES];                                         /* groups.txt */
     struct exposure exposure;
+    uint32_t reshuffles_min; /* of the next sum of this round */
 } world;
 
 static struct {
@@ -211,6 +212,8 @@ static void check_round(const struct federation *fed)
                 count == (uint32_t)fmax(life->min_nodes, ceil(world.config.fraction * life->nodes)),
             "the wrong share of the nodes");
     check_corrections(fed, round);
+    require(round.reshuffles >= world.reshuffles_min, "two sums hold the same batches");
+    world.reshuffles_min = round.is_probe ? round.reshuffles + 1 : 0;
     oracle_train(&world.expected, &world.sites, &world.config, round);
     require(nn_hash64(fed->weights, sizeof world.expected.weights) ==
                 nn_hash64(world.expected.weights, sizeof world.expected.weights),
@@ -306,6 +309,7 @@ static void start(uint32_t idx)
         federation_free(world.fed);
         life->members.run_id++;
         world.expected = world.saved;
+        world.reshuffles_min = 0;
         for (uint32_t i = 0; i < STUDY_SITES; i++)
             world.machines[i].task_id = 0;
         seen.resumed += world.config.run.step > 0;
