@@ -128,15 +128,25 @@ static bool has_running_statistics(const struct nn_model *model)
     return false;
 }
 
-/* Before the first round, the sites check whether batch_norm suits them. */
+static bool awaits_measurement(const struct federation *fed, uint32_t idx)
+{
+    const struct site_entry *site = &fed->sites.entries[idx];
+
+    return member_is_able(&fed->life.members.all[idx]) &&
+           (site->is_usable || fed->sites.group_min == 0) &&
+           (site->measurement == 0 || site->measurement > fed->measurement);
+}
+
+/* The sites check whether batch_norm suits them.  A resumed run could not change its model. */
 static bool must_measure(const struct federation *fed)
 {
     const struct members *members = &fed->life.members;
 
-    if (fed->life.step > 0 || members->able < 2 || !has_running_statistics(fed->config.run.model))
+    if (fed->config.run.step > 0 || members->able < 2 ||
+        !has_running_statistics(fed->config.run.model))
         return false;
     for (uint32_t i = 0; i < members->end; i++)
-        if (member_is_able(&members->all[i]) && !fed->sites.entries[i].was_measured)
+        if (awaits_measurement(fed, i))
             return true;
     return false;
 }
@@ -152,6 +162,10 @@ static void plan_training(struct federation *fed, struct member *const *cohort, 
     fed->plan = (struct federated_plan){.gradient_max = (double)gradient_max,
                                         .only_measures = must_measure(fed)};
     fed->is_probe = must_correct || fed->plan.only_measures;
+    /* Also a site that misses this probe, so that it cannot hold up the run. */
+    for (uint32_t i = 0; fed->plan.only_measures && i < fed->life.members.end; i++)
+        if (awaits_measurement(fed, i))
+            fed->sites.entries[i].measurement = fed->tasks;
     for (uint32_t i = 0; i < count; i++) {
         const uint32_t samples = fed->sites.entries[cohort[i]->idx].samples;
 
@@ -449,7 +463,8 @@ static void send_corrections(struct federation *fed)
                     member_send(members, member, (struct message){.kind = MSG_FED_WEIGHTS}),
                     aggregation->sum->values, len);
         fed->sites.entries[member->idx].weights_step = fed->life.step;
-        fed->sites.entries[member->idx].correction = fed->plan.only_measures ? 0 : fed->tasks;
+        if (!fed->plan.only_measures)
+            fed->sites.entries[member->idx].correction = fed->tasks;
         fed->roster.exchange_bytes += len;
     }
 }
@@ -467,6 +482,11 @@ static void finish_round(struct federation *fed)
     memcpy(record.hash, fed->outcome.hash, sizeof record.hash);
     lifecycle_record(&fed->life, record);
     fed->must_evaluate = round_is_evaluated(fed, ++fed->life.step);
+    /* Training can magnify a difference between sites that the initial weights have hidden. */
+    const bool is_power_of_two = (fed->life.step & (fed->life.step - 1)) == 0;
+
+    if (is_power_of_two)
+        fed->measurement = 0;
 }
 
 static void on_trained(struct federation *fed)
@@ -479,10 +499,10 @@ static void on_trained(struct federation *fed)
                     round_of(fed) + 1);
         return;
     }
-    /* Also a site that has missed this probe, so that it cannot hold up the run. */
-    for (uint32_t i = 0; fed->plan.only_measures && i < fed->life.members.end; i++)
-        fed->sites.entries[i].was_measured = true;
-    fed->has_probed = fed->is_probe;
+    if (fed->plan.only_measures)
+        fed->measurement = fed->tasks;
+    else
+        fed->has_probed = fed->is_probe;
     if (!fed->is_probe)
         finish_round(fed);
     if (fed->life.step < fed->config.run.schedule.epochs)

@@ -32,6 +32,7 @@ struct federation {
     /* A round without corrections would undo what only some sites have learned.  If a site has
      * none, the round therefore begins with a probe: a training task that leaves the weights. */
     bool is_probe, has_probed;
+    uint64_t measurement;       /* the last task that has summed the statistics of batch_norm */
     struct federated_plan plan; /* of the last training task; keeps_correction varies by site */
     struct aggregation aggregation;
     struct {     /* written by the compute thread */

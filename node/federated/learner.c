@@ -677,11 +677,12 @@ int learner_train(struct learner *learner, const struct message *task,
     return 0;
 }
 
-void learner_take_mean(struct learner *learner, const struct federated_plan *plan,
-                       const float *mean)
+void learner_take_mean(struct learner *learner, const struct message *task,
+                       const struct federated_plan *plan, const float *mean)
 {
     if (plan->only_measures)
-        learner->has_norm_shift = norm_shift_is_large(&learner->local, plan, mean);
+        learner->has_norm_shift |=
+            norm_shift_is_large(&learner->local, plan, mean, task->fed_task.round == 0);
     else
         local_round_correct(&learner->local, mean);
 }

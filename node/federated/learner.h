@@ -81,8 +81,8 @@ int learner_train(struct learner *learner, const struct message *task,
                   const struct federated_plan *plan, const atomic_bool *cancelled);
 
 /* Takes the second half of the sum of that task, divided by the samples. */
-void learner_take_mean(struct learner *learner, const struct federated_plan *plan,
-                       const float *mean);
+void learner_take_mean(struct learner *learner, const struct message *task,
+                       const struct federated_plan *plan, const float *mean);
 
 void learner_evaluate(struct learner *learner);
 int learner_calibrate(struct learner *learner);

@@ -7,10 +7,11 @@
 /* Statistics have the scale of the data, so they are sent in a unit that fits a sum of weights. */
 enum { UNIT = 4096 };
 
-/* The squared distance between the statistics that a site accepts, in its own variances. */
-static const double shift_max = 0.25;
+/* The squared distance between the statistics that a site accepts, in its own variances.  Random
+ * weights dilute a difference in one column with all other columns. */
+static const double shift_max = 0.25, initial_shift_max = 0.03;
 /* Chance alone gives n samples a distance of about 1.5 / n. */
-static const double chance_max = 6;
+static const double chance_max = 12;
 /* Rounding in the sum hides smaller variances. */
 static const double variance_min = 0.01;
 
@@ -76,10 +77,11 @@ static double layer_shift(const float *own, const float *pooled, size_t channels
 }
 
 bool norm_shift_is_large(const struct local_round *local, const struct federated_plan *plan,
-                         const float *pooled)
+                         const float *pooled, bool is_initial)
 {
     const struct leaves_config *config = replica_settings(local->replica);
-    const double most = shift_max + chance_max / (double)config->schedule.samples;
+    const double most = (is_initial ? initial_shift_max : shift_max) +
+                        chance_max / (double)config->schedule.samples;
 
     for (uint32_t idx = 0; idx < nn_model_tensors(config->model); idx++) {
         const struct nn_tensor tensor = nn_model_tensor(config->model, idx);

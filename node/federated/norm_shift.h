@@ -16,8 +16,8 @@
 int norm_shift_measure(struct local_round *local, const struct local_round_work *work,
                        float *values, struct leaves_sum *sum);
 
-/* Compares what was just measured with the mean over all sites. */
+/* Compares what was just measured with the mean over all sites.  `is_initial`: in round 0. */
 bool norm_shift_is_large(const struct local_round *local, const struct federated_plan *plan,
-                         const float *pooled);
+                         const float *pooled, bool is_initial);
 
 #endif

@@ -403,7 +403,7 @@ static const char *take_weights(struct site *site)
     const float *values = site->incoming.bytes;
 
     if (site->incoming.len == 2 * count * sizeof *values && learner->engine.replica)
-        learner_take_mean(learner, &site->plan, values + count);
+        learner_take_mean(learner, &site->task, &site->plan, values + count);
     else if (site->incoming.len != count * sizeof *values)
         return bad_request;
     memcpy(learner->weights, values, count * sizeof *values);

@@ -5,6 +5,7 @@
 pooled     A run prepares its data and predicts as the same run on the pooled data does.
 drift      It also predicts as well if the sites have different classes or units, and after resume.
 norms      With batch_norm, such sites decline.  They can use layer_norm, and sites that are alike can use either.
+columns    They also decline if only one of many columns differs, or if they join late.
 sums       No two sums that a site enters differ by one site or by a few rows.
 converted  Nor do they if values were converted meanwhile.
 copies     Copies of a row do not count as further rows.
@@ -18,7 +19,7 @@ import struct
 import sys
 
 import numpy as np
-from gradwire import Place, check, finish, listen, wait_for, wait_until
+from gradwire import ENDLESS, Place, check, finish, listen, steps_done, wait_for, wait_until
 
 SITES = 3
 ROWS_APART = 20  # by which two sums must differ
@@ -233,7 +234,8 @@ def balanced_accuracy(place, run, truth):
 
 def train_pooled(place, layers, optimizer, sizes, epochs):
     """Leaves the configuration of the federated run that takes as many steps."""
-    model = {"input": [4], "layers": [{"dense": 32}, *layers, {"dense": 3}], "loss": "cross_entropy"}
+    inputs = np.load(place.path / "all.npz")["x"].shape[1]
+    model = {"input": [inputs], "layers": [{"dense": 32}, *layers, {"dense": 3}], "loss": "cross_entropy"}
     train = {"epochs": epochs, "batch": 32, "optimizer": optimizer}
     data = {"standardize": True, "train": {"images": "all.npz", "labels": "all.npz"}}
     place.config = {"model": model, "data": data, "train": train}
@@ -308,6 +310,31 @@ def norms_case(seed):
             start_sites(place, port, SITES)
             wait_for(run, "differ too much .* for batch_norm.*use layer_norm")
             check("task=train" not in "".join(re.findall("aggregated .*", place.events("refused"))), "it has trained")
+
+
+def columns_case(seed):
+    rng = np.random.default_rng(seed)
+    noise_columns, is_late = ((16, False), (200, False), (0, True))[seed % 3]
+
+    def draw(rng, site, count):
+        x, y = other_units(rng, 1 if site >= (SITES if is_late else SITES - 1) else 0, count)
+        return np.hstack([x, rng.normal(size=(count, noise_columns))]), y
+
+    print(f"seed {seed}: {noise_columns} more columns, late: {is_late}", flush=True)
+    sizes = [600] * (2 * SITES if is_late else SITES)
+    with Place(train=1, test=1) as place:
+        share_key(place)
+        write_sites(place, rng, draw, sizes)
+        train_pooled(place, ["batch_norm", "relu"], {"name": "adam", "lr": 0.01}, sizes, 10)
+        run, port = listen(place, "sites", SITES, *("--set", f"train.epochs={ENDLESS}") * is_late)
+        start_sites(place, port, SITES)
+        if is_late:
+            steps_done(place, "sites", 2)
+        for idx in range(SITES, len(sizes)):
+            start_site(place, port, idx, f"{idx}.npz")
+        wait_for(run, "differ too much .* for batch_norm")
+        has_trained = "aggregated task=train" in place.events("sites")
+        check(noise_columns != 16 or not has_trained, "the first check has missed the column")
 
 
 # ---------- sums that differ by little ----------
@@ -485,6 +512,6 @@ def converted_case(seed):
 if __name__ == "__main__":
     first_seed, seeds = map(int, sys.argv[2:])
     cases = {"pooled": pooled_case, "sums": sums_case, "converted": converted_case, "copies": copies_case}
-    cases |= {"drift": drift_case, "norms": norms_case}
+    cases |= {"drift": drift_case, "norms": norms_case, "columns": columns_case}
     for number in range(first_seed, first_seed + seeds):
         cases[sys.argv[1]](number)
