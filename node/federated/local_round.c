@@ -4,6 +4,9 @@
 #include <math.h>
 #include <string.h>
 
+/* The norm of the gradient times the rate, at a site that repeats its samples. */
+static const double step_max = 1;
+
 static size_t parameter_count(const struct local_round *local)
 {
     return nn_model_parameters(replica_settings(local->replica)->model);
@@ -61,6 +64,38 @@ static void correct_gradient(struct local_round *local, const struct local_round
     }
 }
 
+/* A site that repeats a few unusual samples can diverge at a rate that suits the pooled data.  What
+ * is cut off also leaves the mean, or the two halves of the sum would differ by this site alone. */
+static void limit_step(struct local_round *local, const struct local_round_work *work, double lr,
+                       uint32_t samples)
+{
+    const struct nn_model *model = replica_settings(local->replica)->model;
+    const float share = (float)(1 / ((double)work->steps * samples));
+    float *restrict gradient = local->gradient, *restrict mean = local->mean_gradient;
+    double squares = 0;
+
+    for (uint32_t idx = 0; idx < nn_model_tensors(model); idx++) {
+        const struct nn_tensor tensor = nn_model_tensor(model, idx);
+
+        for (size_t i = tensor.offset; !tensor.moving && i < tensor.offset + tensor.count; i++)
+            squares += (double)gradient[i] * (double)gradient[i];
+    }
+    const double length = lr * sqrt(squares) / samples;
+
+    if (length <= step_max)
+        return;
+    const float kept = (float)(step_max / length);
+
+    for (uint32_t idx = 0; idx < nn_model_tensors(model); idx++) {
+        const struct nn_tensor tensor = nn_model_tensor(model, idx);
+
+        for (size_t i = tensor.offset; !tensor.moving && i < tensor.offset + tensor.count; i++) {
+            mean[i] -= share * (1 - kept) * gradient[i];
+            gradient[i] *= kept;
+        }
+    }
+}
+
 /* The optimizer of the round's step `idx`, with the rate of that place in the run. */
 static struct nn_optim optimizer_at(const struct local_round *local,
                                     const struct local_round_work *work, uint64_t idx)
@@ -99,6 +134,8 @@ static int take_step(struct local_round *local, const struct local_round_work *w
                                pass < work->passes ? sum : &uncounted) < 0)
         return NN_ENOMEM;
     correct_gradient(local, work, batch.batch.count);
+    if (passes_begun > work->passes)
+        limit_step(local, work, optim.lr, batch.batch.count);
     sum->finite = sum->finite && uncounted.finite && replica_update(local->replica, &optim, update);
     return 0;
 }

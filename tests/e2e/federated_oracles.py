@@ -4,6 +4,7 @@
 
 pooled     A run prepares its data and predicts as the same run on the pooled data does.
 drift      It also predicts as well if the sites have different classes or units, and after resume.
+unequal    A small site with very large targets does not make it diverge.
 norms      With batch_norm, such sites decline.  They can use layer_norm, and sites that are alike can use either.
 columns    They also decline if only one of many columns differs, or if they join late.
 sums       No two sums that a site enters differ by one site or by a few rows.
@@ -291,6 +292,36 @@ def drift_case(seed):
         compare_accuracies(place, truth)
 
 
+def unequal_case(seed):
+    rng = np.random.default_rng(seed)
+
+    def draw(count, shift):
+        x = rng.normal([shift, 0, 0, 0], 1, (count, 4))
+        return np.c_[x, np.exp(10 + 0.8 * x[:, 0] + 0.5 * x[:, 1] + rng.normal(0, 0.2, count))].round(3)
+
+    sites = ((3000, -0.3), (600, 0), (60, 1.5))
+    tables = {str(idx): draw(*site) for idx, site in enumerate(sites)}
+    tables |= {"all": np.vstack(list(tables.values())), "new": np.vstack([draw(*site) for site in sites])}
+    tables["template"] = np.array([[1.5 + i] * 5 for i in range(4)])
+    print(f"seed {seed}", flush=True)
+    with Place(train=1, test=1) as place:
+        share_key(place)
+        for name, rows in tables.items():
+            write_table(place.path / f"{name}.csv", list("abcdy"), rows.tolist())
+        model = {"input": [4], "layers": [{"dense": 32}, "relu", {"dense": 1}], "loss": "mse"}
+        place.config = {"model": model, "data": {"train": {"table": "all.csv", "target": "y"}}, "train": {"epochs": 15}}
+        place.write()
+        place.train("pooled", "--standalone", 0, "--threads", 1)
+        place.config["data"]["train"]["table"] = "template.csv"
+        place.config["train"] = {"strategy": "federated", "epochs": 18, "checkpoint_every": 0}
+        place.write()
+        run, port = listen(place, "sites", SITES)
+        for process in (*(start_site(place, port, i, f"{i}.csv") for i in range(SITES)), run):
+            finish(process)
+        predictions = (predict(place, name, "new.csv") for name in ("pooled", "sites"))
+        compare_predictions("large", *predictions, tables["new"][:, -1])
+
+
 def norms_case(seed):
     rng = np.random.default_rng(seed)
     draw = (skewed_labels, same_everywhere, other_units)[seed % 3]
@@ -512,6 +543,6 @@ def converted_case(seed):
 if __name__ == "__main__":
     first_seed, seeds = map(int, sys.argv[2:])
     cases = {"pooled": pooled_case, "sums": sums_case, "converted": converted_case, "copies": copies_case}
-    cases |= {"drift": drift_case, "norms": norms_case, "columns": columns_case}
+    cases |= {"drift": drift_case, "norms": norms_case, "columns": columns_case, "unequal": unequal_case}
     for number in range(first_seed, first_seed + seeds):
         cases[sys.argv[1]](number)

@@ -30,6 +30,7 @@ gradwire_script_test(NAME e2e_federated_pooled_many TIMEOUT 600 LABELS e2e slow 
 gradwire_script_test(NAME e2e_federated_drift_many TIMEOUT 600 LABELS e2e slow long COMMAND ${oracles} drift 1 19)
 gradwire_script_test(NAME e2e_federated_norms TIMEOUT 600 LABELS e2e slow long COMMAND ${oracles} norms 0 6)
 gradwire_script_test(NAME e2e_federated_columns TIMEOUT 600 LABELS e2e slow long COMMAND ${oracles} columns 0 3)
+gradwire_script_test(NAME e2e_federated_unequal TIMEOUT 600 LABELS e2e slow long COMMAND ${oracles} unequal 0 4)
 gradwire_script_test(NAME e2e_federated_sums_many TIMEOUT 600 LABELS e2e slow long COMMAND ${oracles} sums 1 12)
 gradwire_script_test(NAME e2e_federated_converted TIMEOUT 600 LABELS e2e slow long COMMAND ${oracles} converted 0 10)
 set_property(TEST e2e_federated_nodes_come_and_go e2e_federated_asks_at_a_terminal APPEND PROPERTY LABELS threads)
