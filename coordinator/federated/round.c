@@ -100,11 +100,13 @@ static void send_task(struct federation *fed, const struct member *member,
         site->weights_step = weights_step;
         fed->roster.exchange_bytes += weights_len;
     }
+    /* No attempt at the round itself may sum the same batches as its probe. */
+    const uint32_t reshuffles = fed->reshuffles + (fed->is_probe ? ABORTS_MAX : 0);
     const struct message head = {.kind = MSG_FED_TASK,
                                  .fed_task = {.task_number = fed->tasks,
                                               .type = fed->task,
                                               .round = round_of(fed),
-                                              .reshuffles = fed->reshuffles}};
+                                              .reshuffles = reshuffles}};
     struct action *send = member_send(members, member, head);
     const size_t plan_len = fed->task == TASK_TRAIN ? FEDERATED_PLAN_LEN : 0;
 
@@ -586,10 +588,7 @@ static void on_summed(struct federation *fed)
         on_evaluated(fed);
         break;
     }
-    /* The round goes on after a probe, and must not sum the same batches again. */
-    if (fed->is_probe)
-        fed->reshuffles += !fed->plan.only_measures;
-    else
+    if (!fed->is_probe)
         fed->aborts = fed->reshuffles = 0;
     aggregation_close(aggregation);
 }

@@ -44,7 +44,8 @@ static struct world {
     enum { FORGETS_NOTHING, SITES_FORGET, HUB_FORGETS, MEMORIES } memory; /* of the groups */
     char groups[4 * STUDY_SITES];                                         /* groups.txt */
     struct exposure exposure;
-    uint32_t reshuffles_min; /* of the next sum of this round */
+    uint32_t reshuffles;      /* of the last task */
+    uint32_t summed_shuffles; /* a bit for the reshuffles of each sum of this round */
 } world;
 
 static struct {
@@ -149,6 +150,7 @@ static void step(void *state, const struct input *input, uint64_t now_ns, struct
 
         if (out->items[i].head.kind != MSG_FED_TASK)
             continue;
+        world.reshuffles = (uint32_t)out->items[i].head.fed_task.reshuffles;
         world.machines[to->name[1] - '0'].task_id = to->id;
         world.machines[to->name[1] - '0'].has_returned = false;
         if (out->items[i].head.fed_task.type == TASK_TRAIN)
@@ -190,7 +192,7 @@ static void check_round(const struct federation *fed)
     const struct aggregation *aggregation = &fed->aggregation;
     const struct lifecycle_config *life = &world.config.run.lifecycle;
     struct oracle_round round = {.round = (uint32_t)fed->life.step,
-                                 .reshuffles = fed->reshuffles,
+                                 .reshuffles = world.reshuffles,
                                  .is_probe = fed->is_probe};
 
     for (uint32_t i = 0; i < aggregation->config.params.client_count; i++) {
@@ -212,8 +214,8 @@ static void check_round(const struct federation *fed)
                 count == (uint32_t)fmax(life->min_nodes, ceil(world.config.fraction * life->nodes)),
             "the wrong share of the nodes");
     check_corrections(fed, round);
-    require(round.reshuffles >= world.reshuffles_min, "two sums hold the same batches");
-    world.reshuffles_min = round.is_probe ? round.reshuffles + 1 : 0;
+    require(!(world.summed_shuffles >> round.reshuffles & 1), "two sums hold the same batches");
+    world.summed_shuffles = round.is_probe ? 1u << round.reshuffles : 0;
     oracle_train(&world.expected, &world.sites, &world.config, round);
     require(nn_hash64(fed->weights, sizeof world.expected.weights) ==
                 nn_hash64(world.expected.weights, sizeof world.expected.weights),
@@ -309,7 +311,7 @@ static void start(uint32_t idx)
         federation_free(world.fed);
         life->members.run_id++;
         world.expected = world.saved;
-        world.reshuffles_min = 0;
+        world.summed_shuffles = 0;
         for (uint32_t i = 0; i < STUDY_SITES; i++)
             world.machines[i].task_id = 0;
         seen.resumed += world.config.run.step > 0;
