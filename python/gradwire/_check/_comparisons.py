@@ -121,7 +121,7 @@ class _Comparisons:
                                   progress=False) as run:
             list(run.train(self._data, batch=_BATCH, micro_batch=_MICRO_BATCH, optimizer=_SGD, shuffle=False))
             weights = run.state_dict()
-        return compared(self._difference(weights) if self._rank == 0 else 0.0, _LIMIT)  # only rank 0 gets them
+        return compared(self._difference(weights) if weights else 0.0, _LIMIT)  # Each rank has its own layers.
 
     def elastic(self, address: str, mode: str, autocasts: bool = False) -> Verdict:
         """A process that trains alone also comes close to the plain loop. So each has a mark that only it trains."""
