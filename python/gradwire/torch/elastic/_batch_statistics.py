@@ -88,7 +88,7 @@ class BatchStatistics(TorchFunctionMode):
         name = getattr(func, "__name__", "")
         if name in _DIVISIONS and len(args) == 2 and self._is_normalization(*args):
             self.normalized_sums.append(Download(args[0].sum(dtype=torch.float32)))
-        operands = [*tensors_in([args, kwargs]), *(each for each in args if isinstance(each, float))]
+        operands: list[Any] = [*tensors_in([args, kwargs]), *(each for each in args if isinstance(each, float))]
         statistics = list(filter(self._is_statistic, operands))
         has_constant = any(isinstance(each, float) or not each.requires_grad for each in statistics)
 
