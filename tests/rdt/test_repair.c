@@ -234,6 +234,22 @@ START_TEST(backoff__repairs_pause_only_on_evidence_of_a_full_link)
 }
 END_TEST
 
+/* The bursts of an all-reduce build a queue of their own, which drains before the next step. */
+START_TEST(backoff__a_queue_that_drains_is_no_evidence)
+{
+    const struct periods drained = {100, 8, 8, 0};
+    const struct periods queued = {100, 8, 8, 8000000};
+    struct sender s = {.seq = 0};
+
+    allowed_share(&s, drained, 5000);
+    for (unsigned step = 0; step < 50; step++) {
+        allowed_share(&s, drained, 2);
+        ck_assert_msg(allowed_share(&s, queued, 200) == 1, "step %u", step);
+    }
+    ck_assert(allowed_share(&s, queued, 20000) < 0.1);
+}
+END_TEST
+
 START_TEST(backoff__very_heavy_random_loss_costs_one_short_pause)
 {
     const struct periods random = {3, 3, 3, 0};
@@ -268,6 +284,7 @@ int main(int argc, char **argv)
                                   path_loss__a_path_becomes_clean_again,
                                   path_loss__repairs_follow_the_loss_the_bursts_and_the_risk,
                                   backoff__repairs_pause_only_on_evidence_of_a_full_link,
+                                  backoff__a_queue_that_drains_is_no_evidence,
                                   backoff__very_heavy_random_loss_costs_one_short_pause,
                                   backoff__repairs_return_when_the_link_has_room};
 

@@ -24,15 +24,24 @@ static bool exceeds_ceiling(const struct backoff *b)
     return loss_counts_exceed(loss_counts_sum(b->data, b->repairs), ceiling, 1);
 }
 
-static bool is_link_full(const struct backoff *b, bool has_standing_queue)
+/* The shorter of two round trips, of which 0 is unknown. */
+static uint64_t shorter(uint64_t a_ns, uint64_t b_ns)
+{
+    return a_ns == 0 || (b_ns != 0 && b_ns < a_ns) ? b_ns : a_ns;
+}
+
+static bool is_link_full(const struct backoff *b, uint64_t min_rtt_ns)
 {
     const struct loss_counts all = loss_counts_sum(b->data, b->repairs);
+    const uint64_t queued_ns = min_rtt_ns + STANDING_QUEUE_NS;
 
     if (loss_counts_exceed(b->repairs, b->data, odds_of_repairs))
         return true;
-    if (exceeds_ceiling(b))
-        return has_standing_queue || (knows_before(b) && loss_counts_exceed(all, b->before, 1));
-    return has_standing_queue && loss_counts_exceed(all, b->before, odds_of_rise);
+    if (exceeds_ceiling(b)) /* a short queue drains now and then, so one period is enough */
+        return b->least_rtt_ns > queued_ns ||
+               (knows_before(b) && loss_counts_exceed(all, b->before, 1));
+    return shorter(b->least_rtt_ns, b->earlier_rtt_ns) > queued_ns &&
+           loss_counts_exceed(all, b->before, odds_of_rise);
 }
 
 static struct loss_counts *counts_of(struct backoff *b, const struct path_loss *loss,
@@ -50,12 +59,18 @@ static void add_packet(struct backoff *b, struct loss_counts *counts)
     if (++counts->packets < MEMORY_PACKETS)
         return;
     *counts = loss_counts_half(*counts);
+    if (counts == &b->data) {
+        b->earlier_rtt_ns = b->least_rtt_ns;
+        b->least_rtt_ns = 0;
+    }
     if (counts == &b->repairs && b->doublings > 0) /* so many have done no harm */
         b->doublings--;
 }
 
 void backoff_on_acked(struct backoff *b, const struct path_loss *loss, bool is_repair)
 {
+    if (backoff_allows_repairs(b, loss))
+        b->least_rtt_ns = shorter(b->least_rtt_ns, loss->low_ns);
     add_packet(b, counts_of(b, loss, is_repair));
 }
 
@@ -69,12 +84,13 @@ void backoff_on_lost(struct backoff *b, const struct path_loss *loss, bool is_re
     add_packet(b, counts);
     if (counts == &b->before)
         return;
-    if (!is_link_full(b, loss->low_ns > min_rtt_ns + STANDING_QUEUE_NS)) {
+    if (!is_link_full(b, min_rtt_ns)) {
         if (!knows_before(b) && exceeds_ceiling(b))
             b->pause_packets = MEASURED_PACKETS;
         return;
     }
     b->data = b->repairs = (struct loss_counts){.packets = 0};
+    b->least_rtt_ns = b->earlier_rtt_ns = 0;
     b->pause_packets = (uint32_t)PAUSE_PACKETS << b->doublings;
     if (b->doublings < DOUBLINGS_MAX)
         b->doublings++;

@@ -13,6 +13,8 @@
  *     because jitter looks the same.
  *   - More than a fifth of the packets are lost, and a queue stands or fewer are lost without
  *     repairs.  If that is not yet known, a short first pause measures it.
+ * A queue stands if it has not drained while these losses were counted.  The bursts of an
+ * all-reduce build one too, but that is gone after each step.
  * Only new repairs can show that the link has room again, so a pause ends by itself.  It is counted
  * in packets, which bounds the share of such trials at any rate.
  */
@@ -24,6 +26,9 @@ struct backoff {
     struct loss_counts before; /* while no repairs were allowed */
     struct loss_counts data;   /* this and the next: since the last pause */
     struct loss_counts repairs;
+    /* The least round trips since `data` was last halved, and in the period before; 0: none. */
+    uint64_t least_rtt_ns;
+    uint64_t earlier_rtt_ns;
     uint32_t pause_packets; /* that are left; 0: repairs are allowed */
     uint8_t doublings;      /* of the next pause */
 };
