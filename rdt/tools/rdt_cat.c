@@ -442,12 +442,12 @@ int main(int argc, char **argv)
     /* A socket must not take the place of standard error, or messages would mix with its data. */
     if (fcntl(STDERR_FILENO, F_GETFD) < 0 && open("/dev/null", O_WRONLY) != STDERR_FILENO)
         return EXIT_USAGE;
+    if (!o.quiet && o.impair)
+        warn_of_link(o.impair);
     const enum key_source source = find_key(&o, key);
 
     if (!o.quiet && o.key_file && rdt_key_warning(o.key_file, why, sizeof why))
         fprintf(stderr, "rdt-cat: warning: %s\n", why);
-    if (!o.quiet && o.impair)
-        warn_of_link(o.impair);
     signal(SIGPIPE, SIG_IGN);
     return is_tunnel(&o) ? run_tunnel(&o, key, source) : run_copy(&o, key, source);
 }
