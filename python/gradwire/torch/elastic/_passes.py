@@ -52,6 +52,7 @@ class Passes:
         self._original = torch.autograd.backward
         self._thread: int | None = None  # whose passes are read
         self.downloads_loss = False  # until `stop`
+        self._is_loss_read = True  # The script gave the latest micro-batch a loss on a device.
         self._early: _EarlyLoss | None = None  # of the latest pass
         self._statistics: BatchStatistics | None = None  # while it follows the script's operations
         self.needs_statistics = False  # for the count of each micro-batch
@@ -68,7 +69,7 @@ class Passes:
             self.end_body()
 
     def _backward(self, tensors: Any, *arguments: Any, **options: Any) -> None:
-        if self.downloads_loss and _is_number_on_device(tensors):
+        if self.downloads_loss and self._is_loss_read and _is_number_on_device(tensors):
             loss = tensors.detach()
             self._early = _EarlyLoss(loss, version_of(loss), Download(loss))
         if self._thread != threading.get_ident():
@@ -114,8 +115,8 @@ class Passes:
 
     def early_value(self, loss: Any) -> Any:
         """Returns a copy in RAM if a backward pass has started from that loss, and otherwise the loss itself."""
-        early = self._early
-        return early.download.result() if early and _is_number_on_device(loss) and early.is_value_of(loss) else loss
+        early, self._is_loss_read = self._early, _is_number_on_device(loss)
+        return early.download.result() if early and self._is_loss_read and early.is_value_of(loss) else loss
 
     @property
     def has_read(self) -> bool:
