@@ -152,7 +152,7 @@ bool federated_group_has(struct federated_group group, const char *name)
 static void wire_plan(struct wire_cursor *c, struct federated_plan *plan)
 {
     wire_u32(c, &plan->samples_max);
-    wire_f64(c, &plan->gradient_max);
+    wire_f64(c, &plan->clip);
     wire_bool(c, &plan->keeps_correction);
     wire_bool(c, &plan->only_measures);
 }
@@ -171,8 +171,8 @@ bool federated_plan_decode(struct federated_plan *out, const uint8_t *body, size
     struct wire_cursor r = wire_reader(body, len);
 
     wire_plan(&r, out);
-    return !r.failed && out->samples_max <= FEDERATED_SAMPLES_MAX && out->gradient_max > 0 &&
-           out->gradient_max <= (double)FLT_MAX;
+    return !r.failed && out->samples_max <= FEDERATED_SAMPLES_MAX && out->clip > 0 &&
+           out->clip <= (double)FLT_MAX;
 }
 
 size_t federated_cohort_len(const struct federated_cohort *cohort)

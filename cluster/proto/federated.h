@@ -80,7 +80,7 @@ bool federated_group_has(struct federated_group group, const char *name);
 /* The start of the body of FED_TASK for training. */
 struct federated_plan {
     uint32_t samples_max;  /* of the round's largest site, which sets the number of steps */
-    double gradient_max;   /* to which a site limits each value of its mean gradient */
+    double clip;           /* to which the sum limits each value of a site */
     bool keeps_correction; /* otherwise the site trains without one */
     bool only_measures;    /* the statistics of batch_norm, without any step */
 };

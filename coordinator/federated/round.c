@@ -158,11 +158,9 @@ static void plan_training(struct federation *fed, struct member *const *cohort, 
     const bool is_secure = fed->config.settings.threshold > 0;
     const bool are_corrected = sites_align_corrections(&fed->sites, cohort, count);
     const bool must_correct = !are_corrected && count > 1 && fed->life.step > 0 && !fed->has_probed;
-    /* Half of the clip leaves a margin for rounding. */
-    const float gradient_max = is_secure ? fed->config.clip / 2 : FLT_MAX;
+    const float clip = is_secure ? fed->config.clip : FLT_MAX;
 
-    fed->plan = (struct federated_plan){.gradient_max = (double)gradient_max,
-                                        .only_measures = must_measure(fed)};
+    fed->plan = (struct federated_plan){.clip = (double)clip, .only_measures = must_measure(fed)};
     fed->is_probe = must_correct || fed->plan.only_measures;
     /* Also a site that misses this probe, so that it cannot hold up the run. */
     for (uint32_t i = 0; fed->plan.only_measures && i < fed->life.members.end; i++)

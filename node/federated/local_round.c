@@ -7,6 +7,10 @@
 /* The norm of the gradient times the rate, at a site that repeats its samples. */
 static const double step_max = 1;
 
+/* A correction lets a site's own gradient be far larger than the change that the sum allows.  A
+ * gradient that is derived from the change is therefore sent in a unit that is this much larger. */
+enum { DERIVED_UNIT = 256 };
+
 static size_t parameter_count(const struct local_round *local)
 {
     return nn_model_parameters(replica_settings(local->replica)->model);
@@ -20,6 +24,7 @@ static size_t state_floats(const struct local_round *local)
 int local_round_open(struct local_round *local, struct replica *replica)
 {
     local->replica = replica;
+    local->mean_factor = 1;
     local->weights = nn_floats(parameter_count(local));
     local->gradient = nn_floats(parameter_count(local));
     local->state = nn_floats(state_floats(local) + 1);
@@ -64,14 +69,11 @@ static void correct_gradient(struct local_round *local, const struct local_round
     }
 }
 
-/* A site that repeats a few unusual samples can diverge at a rate that suits the pooled data.  What
- * is cut off also leaves the mean, or the two halves of the sum would differ by this site alone. */
-static void limit_step(struct local_round *local, const struct local_round_work *work, double lr,
-                       uint32_t samples)
+/* A site that repeats a few unusual samples can diverge at a rate that suits the pooled data. */
+static void limit_step(struct local_round *local, double lr, uint32_t samples)
 {
     const struct nn_model *model = replica_settings(local->replica)->model;
-    const float share = (float)(1 / ((double)work->steps * samples));
-    float *restrict gradient = local->gradient, *restrict mean = local->mean_gradient;
+    float *gradient = local->gradient;
     double squares = 0;
 
     for (uint32_t idx = 0; idx < nn_model_tensors(model); idx++) {
@@ -89,10 +91,8 @@ static void limit_step(struct local_round *local, const struct local_round_work 
     for (uint32_t idx = 0; idx < nn_model_tensors(model); idx++) {
         const struct nn_tensor tensor = nn_model_tensor(model, idx);
 
-        for (size_t i = tensor.offset; !tensor.moving && i < tensor.offset + tensor.count; i++) {
-            mean[i] -= share * (1 - kept) * gradient[i];
+        for (size_t i = tensor.offset; !tensor.moving && i < tensor.offset + tensor.count; i++)
             gradient[i] *= kept;
-        }
     }
 }
 
@@ -135,16 +135,77 @@ static int take_step(struct local_round *local, const struct local_round_work *w
         return NN_ENOMEM;
     correct_gradient(local, work, batch.batch.count);
     if (passes_begun > work->passes)
-        limit_step(local, work, optim.lr, batch.batch.count);
+        limit_step(local, optim.lr, batch.batch.count);
     sum->finite = sum->finite && uncounted.finite && replica_update(local->replica, &optim, update);
     return 0;
+}
+
+/* How far the round's steps move a weight whose gradient is always 1.  0: the optimizer is not
+ * linear in the gradients. */
+static double unit_change(const struct local_round *local, const struct local_round_work *work)
+{
+    const struct nn_optim *optim = &replica_settings(local->replica)->optim;
+    const bool has_momentum = optim->kind == NN_MOMENTUM || optim->kind == NN_NESTEROV;
+    const double momentum = has_momentum ? optim->momentum : 0;
+    double velocity = 0, change = 0;
+
+    if (optim->kind != NN_SGD && !has_momentum)
+        return 0;
+    for (uint64_t idx = 0; idx < work->steps; idx++) {
+        velocity = momentum * velocity + 1;
+        const double step = optim->kind == NN_NESTEROV ? 1 + momentum * velocity : velocity;
+
+        change += optimizer_at(local, work, idx).lr * step;
+    }
+    return change;
+}
+
+static float limited(float value, float most)
+{
+    return fminf(fmaxf(value, -most), most);
+}
+
+/* The corrections of all sites cancel only if each subtracts what it has sent. */
+static void limit_mean(struct local_round *local, const struct local_round_work *work)
+{
+    const float most = (float)local_round_mean_max(&work->plan);
+    const size_t count = parameter_count(local);
+
+    local->mean_factor = 1;
+    for (size_t i = 0; i < count; i++)
+        local->mean_gradient[i] = limited(local->mean_gradient[i], most);
+}
+
+/* false: a value exceeds the range of the sum.  Limiting it would single out this site. */
+static bool derive_mean(struct local_round *local, const struct local_round_work *work, float unit)
+{
+    const struct nn_model *model = replica_settings(local->replica)->model;
+    const float clip = (float)work->plan.clip, most = (float)local_round_mean_max(&work->plan);
+    bool fits = true;
+
+    local->mean_factor = unit / DERIVED_UNIT;
+    for (uint32_t idx = 0; idx < nn_model_tensors(model); idx++) {
+        const struct nn_tensor tensor = nn_model_tensor(model, idx);
+
+        for (size_t i = tensor.offset; !tensor.moving && i < tensor.offset + tensor.count; i++) {
+            const float change = limited(work->weights[i] - local->weights[i], clip);
+
+            local->mean_gradient[i] = change / unit - local->correction[i];
+            fits = fits && fabsf(local->mean_factor * local->mean_gradient[i]) <= most;
+        }
+    }
+    return fits;
+}
+
+double local_round_mean_max(const struct federated_plan *plan)
+{
+    return plan->clip / 2;
 }
 
 int local_round_train(struct local_round *local, const struct local_round_work *work, float *values,
                       struct leaves_sum *sum)
 {
     const size_t count = parameter_count(local);
-    const float most = (float)work->plan.gradient_max;
 
     memcpy(local->weights, work->weights, count * sizeof(float));
     memset(local->state, 0, state_floats(local) * sizeof(float));
@@ -156,20 +217,24 @@ int local_round_train(struct local_round *local, const struct local_round_work *
         if (take_step(local, work, idx, sum) < 0)
             return NN_ENOMEM;
     }
+    const float unit = (float)unit_change(local, work);
+
+    if (isnormal(unit / DERIVED_UNIT))
+        sum->finite = derive_mean(local, work, unit) && sum->finite;
+    else
+        limit_mean(local, work);
     for (size_t i = 0; i < count; i++) {
-        /* The corrections of all sites cancel only if each subtracts what it has sent. */
-        local->mean_gradient[i] = fminf(fmaxf(local->mean_gradient[i], -most), most);
         values[i] = (float)sum->samples * (work->weights[i] - local->weights[i]);
-        values[count + i] = (float)sum->samples * local->mean_gradient[i];
+        values[count + i] = (float)sum->samples * (local->mean_factor * local->mean_gradient[i]);
     }
     sum->finite = sum->finite && nn_all_finite(values, 2 * count);
     return 0;
 }
 
-void local_round_correct(struct local_round *local, const float *pooled_gradient)
+void local_round_correct(struct local_round *local, const float *pooled)
 {
     const size_t count = parameter_count(local);
 
     for (size_t i = 0; i < count; i++)
-        local->correction[i] = pooled_gradient[i] - local->mean_gradient[i];
+        local->correction[i] = pooled[i] / local->mean_factor - local->mean_gradient[i];
 }

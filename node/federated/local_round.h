@@ -10,11 +10,14 @@
  * mean gradient of all sites minus the site's own, both from the last round that it took part in
  * (SCAFFOLD: Karimireddy et al., arXiv:1910.06378).
  *
- * The mean gradient is summed beside the change of the weights.  It cannot be derived from that
- * change, because Adam takes steps of full size at a site that has nothing left to learn.
+ * The mean gradient is summed beside the change of the weights.  Under SGD, with or without
+ * momentum, both are linear in the same gradients.  Their difference would show whatever only one
+ * site does, such as reaching a clip.  There the mean gradient is therefore computed from the
+ * clipped change and the correction alone, as in the paper's option II.  Under the other optimizers
+ * it is measured, because they take steps of full size at a site that has nothing left to learn.
  *
- * All sites take as many steps as the largest, at the same rates.  Otherwise the two halves of a
- * sum would weight the same gradients differently, and could be solved for one site.
+ * All sites take as many steps as the largest, at the same rates, so that they turn a change into a
+ * gradient by the same factor.
  */
 
 #include <cluster/proto/federated.h>
@@ -27,6 +30,7 @@ struct local_round {
     float *state;         /* (optimizer vectors, parameters) */
     float *mean_gradient; /* of the last round's steps, without their correction */
     float *correction;
+    float mean_factor; /* by which the last round multiplied its mean gradient for the sum */
 };
 
 /* NN_ENOMEM.  Close it after a failure too. */
@@ -45,12 +49,16 @@ struct local_round_work {
     const atomic_bool *cancelled; /* once it is set, the remaining steps are skipped */
 };
 
-/* `values` is (2, parameters): the starting minus the final weights, then the mean gradient, both
- * times sum->samples.  The replica's optim.rate_every counts rounds.  NN_ENOMEM. */
+/* Of each value in the second half of an update.  It leaves the sum a margin for rounding. */
+double local_round_mean_max(const struct federated_plan *plan);
+
+/* `values` is (2, parameters): the starting minus the final weights, then the mean gradient times
+ * mean_factor, both times sum->samples.  The replica's optim.rate_every counts rounds.  NN_ENOMEM.
+ */
 int local_round_train(struct local_round *local, const struct local_round_work *work, float *values,
                       struct leaves_sum *sum);
 
-/* Takes the mean gradient of all sites in the round that this one has just trained. */
-void local_round_correct(struct local_round *local, const float *pooled_gradient);
+/* Takes the second half of the mean update of the round that this site has just trained. */
+void local_round_correct(struct local_round *local, const float *pooled);
 
 #endif

@@ -17,7 +17,9 @@ static const double variance_min = 0.01;
 
 static float sent_value(float statistic, const struct federated_plan *plan)
 {
-    return (float)fmin(fmax((double)statistic / UNIT, -plan->gradient_max), plan->gradient_max);
+    const double most = local_round_mean_max(plan);
+
+    return (float)fmin(fmax((double)statistic / UNIT, -most), most);
 }
 
 /* The gradient of a running statistic is its distance from the batch's, for each sample. */

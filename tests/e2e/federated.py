@@ -115,14 +115,17 @@ def fedprox_equals_numpy():
         ends, means = [], np.zeros((3, 4))
         for x, y, correction, mean in zip(xs, ys, corrections, means, strict=True):
             inputs, w = np.c_[(x - pooled_x.mean(0)) / pooled_x.std(0), np.ones(len(x))], expected.copy()
+            velocity = np.zeros(4)
             for _ in range(4):
                 gradient = 2 * inputs.T @ (inputs @ w - (y - pooled_y.mean()) / pooled_y.std()) / len(x)
-                mean += gradient / 4
-                w -= 0.05 * (gradient + correction + 3 * (w - expected))
+                gradient += correction + 3 * (w - expected)
+                velocity = 0.5 * velocity + gradient
+                w -= 0.05 * (gradient + 0.5 * velocity)
+            mean += (expected - w) / (0.05 * (1.5 + 1.75 + 1.875 + 1.9375)) - correction
             ends.append(w)
         expected = np.average(ends, axis=0, weights=counts)
         corrections = np.average(means, axis=0, weights=counts) - means
-    with Place(train=1, test=1, epochs=3, optimizer={"lr": 0.05}) as place:
+    with Place(train=1, test=1, epochs=3, optimizer={"name": "nesterov", "lr": 0.05, "momentum": 0.5}) as place:
         for i, (x, y) in enumerate(zip(xs, ys, strict=True)):
             np.savez(place.path / f"{i}.npz", x=x, y=y)
         configure(place, {"input": [3], "layers": [{"dense": 1, "init": {"constant": 0}}], "loss": "mse"},

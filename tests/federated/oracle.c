@@ -3,6 +3,7 @@
 
 #include <cluster/secagg/fixed.h>
 
+#include <math.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -12,14 +13,22 @@ struct site_round {
     const struct nn_dataset *data;
     uint32_t attempt, steps;
     const float *start, *correction;
+    float *mean;
 };
 
-/* `values` starts as zeros, and gets the change of the weights and then the mean gradient. */
+/* By which a mean gradient is multiplied for the sum. */
+static float mean_factor(const struct site_round *site)
+{
+    return (float)(site->steps * study_lr) / 256;
+}
+
+/* `values` gets the change of the weights, and then the scaled mean gradient.  That depends only on
+ * what the sum gets of the change, and on the correction. */
 static void train_site(const struct federation_config *config, const struct site_round *site,
                        float values[VALUES])
 {
     const float pull = (float)(config->settings.proximal * STUDY_BATCH);
-    const float share = (float)(1.0 / (site->steps * STUDY_BATCH));
+    const float clip = config->settings.threshold > 0 ? config->clip : INFINITY;
     const uint32_t samples = (uint32_t)nn_dataset_count(site->data);
     const uint32_t passes = (site->steps * STUDY_BATCH + samples - 1) / samples;
     _Alignas(64) float x[STUDY_INPUTS * STUDY_BATCH], weights[STUDY_PARAMETERS],
@@ -39,15 +48,18 @@ static void train_site(const struct federation_config *config, const struct site
         nn_gradient(scratch, weights,
                     &(struct nn_batch){.x = x, .labels = labels, .count = STUDY_BATCH}, grad,
                     &result);
-        for (size_t i = 0; i < STUDY_PARAMETERS; i++) {
-            values[STUDY_PARAMETERS + i] += share * grad[i];
+        for (size_t i = 0; i < STUDY_PARAMETERS; i++)
             grad[i] += STUDY_BATCH * site->correction[i] + pull * (weights[i] - site->start[i]);
-        }
         nn_optim_apply(&(struct nn_optim){.lr = study_lr}, config->run.model, 1, STUDY_BATCH,
                        weights, grad, unused);
     }
-    for (size_t i = 0; i < STUDY_PARAMETERS; i++)
+    for (size_t i = 0; i < STUDY_PARAMETERS; i++) {
         values[i] = site->start[i] - weights[i];
+        const float clipped = fminf(fmaxf(values[i], -clip), clip);
+
+        site->mean[i] = clipped / (float)(site->steps * study_lr) - site->correction[i];
+        values[STUDY_PARAMETERS + i] = mean_factor(site) * site->mean[i];
+    }
     nn_scratch_free(scratch);
 }
 
@@ -93,7 +105,7 @@ void oracle_train(struct oracle_state *state, struct oracle_sites *sites,
     struct nn_dataset *data[STUDY_SITES];
     uint64_t weights[STUDY_SITES];
     _Alignas(64) float sum[VALUES] = {0};
-    float values[STUDY_SITES][VALUES] = {{0}};
+    float values[STUDY_SITES][VALUES] = {{0}}, means[STUDY_SITES][STUDY_PARAMETERS];
 
     for (uint32_t site = 0; site < STUDY_SITES; site++) {
         data[site] = study_samples(site, config->schema);
@@ -103,6 +115,7 @@ void oracle_train(struct oracle_state *state, struct oracle_sites *sites,
     }
     for (uint32_t site = 0; site < STUDY_SITES; site++) {
         work.data = data[site];
+        work.mean = means[site];
         work.correction = round.corrected >> site & 1 ? sites->corrections[site] : none;
         if (round.answered >> site & 1)
             train_site(config, &work, values[site]);
@@ -114,9 +127,9 @@ void oracle_train(struct oracle_state *state, struct oracle_sites *sites,
     for (uint32_t site = 0; site < STUDY_SITES; site++) {
         if (!are_several || !(round.answered >> site & 1))
             continue;
-        for (size_t i = STUDY_PARAMETERS; i < VALUES; i++)
-            sites->corrections[site][i - STUDY_PARAMETERS] =
-                sum[i] / (float)samples - values[site][i];
+        for (size_t i = 0; i < STUDY_PARAMETERS; i++)
+            sites->corrections[site][i] =
+                sum[STUDY_PARAMETERS + i] / (float)samples / mean_factor(&work) - means[site][i];
     }
     if (!round.is_probe)
         nn_optim_apply(&config->run.optim, config->run.model, round.round + 1, samples,

@@ -427,6 +427,7 @@ static void draw_plan(void)
     config->settings.proximal = 0.5 * draw(2);
     config->fraction = draw(2) ? 1 : is_secure && draw(2) ? 0.75 : 0.5;
     config->eval_every = 1 + draw(3);
+    config->clip = world.seed % 3 == 0 ? 0.25f : config->clip; /* some sites reach the smaller */
     config->run.save = save;
     config->run.save_every = draw(3);
     config->run.start_optimizer = world.saved.momentum;
