@@ -1,13 +1,14 @@
 # SPDX-License-Identifier: MIT
 """Times examples/numpy_elastic/train.py on several throttled machines and on one, to equal accuracy on Fashion-MNIST.
 
-Each seed is one run of the group, whose machines each have a share of one core, including the network thread. The time
-is that of the training, without loading the data and forming the group.
+Each seed is one run of the group, whose machines each have a share of one core, including the network thread. The
+kernel enforces it, since a sleep in the script would make the network's work look like computing to the planner. The
+time is that of the training, without loading the data and forming the group.
 
 One machine computes whole batches, and its result does not depend on its speed, so only one of its runs is throttled.
 The rate falls to 0 within a run, so each number of epochs is a run of its own, and the two that enclose the group's
 mean accuracy are interpolated.
-Needs root, two idle cores, a release build and dataset-fashion-mnist.
+Needs root, the cpu controller of cgroups, two idle cores, a release build and dataset-fashion-mnist.
 """
 
 import argparse
@@ -15,6 +16,7 @@ import functools
 import statistics
 import sys
 import tempfile
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
@@ -28,6 +30,7 @@ from environment import count
 from machines import Machines, emulate
 
 _TIMEOUT_S = 900
+_PERIOD_US = 10_000  # of a quota
 _ALONE = ("--micro-batch", 512)
 
 
@@ -36,13 +39,33 @@ class Result(NamedTuple):
     seconds: float
 
 
+def remove_when_empty(cgroup: Path) -> None:
+    while (cgroup / "cgroup.procs").read_text():
+        time.sleep(0.05)
+    cgroup.rmdir()
+
+
+def new_cgroup(machines: Machines, share: int) -> Path:
+    """Its processes together get that percentage of a core."""
+    quota_us, version_1 = _PERIOD_US * share // 100, Path("/sys/fs/cgroup/cpu")
+    cgroup = Path(tempfile.mkdtemp(prefix="gradwire-", dir=version_1 if version_1.is_dir() else version_1.parent))
+    machines.cleanup.callback(remove_when_empty, cgroup)
+    if version_1.is_dir():
+        (cgroup / "cpu.cfs_period_us").write_text(str(_PERIOD_US))
+        (cgroup / "cpu.cfs_quota_us").write_text(str(quota_us))
+    else:
+        (cgroup / "cpu.max").write_text(f"{quota_us} {_PERIOD_US}")
+    return cgroup
+
+
 def train(machines: Machines, ranks: int, share: int, *options: object) -> Result:
     variables = (f"WORLD_SIZE={ranks}", f"MASTER_ADDR={machines.addresses[0]}", f"XDG_STATE_HOME={machines.directory}")
-    command = (sys.executable, Path(__file__).with_name("numpy_member.py"), share, *options)
+    member = (sys.executable, Path(__file__).with_name("numpy_member.py"))
     directory = tempfile.mkdtemp(dir=machines.directory)
-    programs = [
-        machines.start(rank, "env", "-C", directory, f"RANK={rank}", *variables, *command) for rank in range(ranks)
-    ]
+    programs = []
+    for rank in range(ranks):
+        command = (*member, new_cgroup(machines, share), *options)
+        programs.append(machines.start(rank, "env", "-C", directory, f"RANK={rank}", *variables, *command))
     accuracy, seconds = programs[0].wait_for(r"accuracy=\S+ seconds=\S+\n", _TIMEOUT_S).split()
     for program in programs:
         program.process.wait()
@@ -66,7 +89,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     default = "default %(default)s"
     parser.add_argument("--machines", type=count, default=4, help=default)
-    parser.add_argument("--share", type=count, default=12, help=f"of a core for each machine, in percent; {default}")
+    parser.add_argument("--share", type=count, default=12, help=f"percent of a core for each, from 10; {default}")
     parser.add_argument("--mbit", type=count, default=100, help=f"each link's rate; {default}")
     parser.add_argument("--epochs", type=count, default=10, help=f"of the group; {default}")
     parser.add_argument("--seeds", type=count, default=3, help=default)
