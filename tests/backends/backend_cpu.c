@@ -41,12 +41,6 @@ static void update(struct runner *runner, const struct nn_step *step, float *gra
     const struct cpu *cpu = runner->context;
     struct nn_optim optim = step->optim;
 
-    for (uint32_t t = 0; step->proximal > 0.0f && t < nn_model_tensors(w->model); t++) {
-        const struct nn_tensor tensor = nn_model_tensor(w->model, t);
-
-        for (size_t i = tensor.offset; !tensor.moving && i < tensor.offset + tensor.count; i++)
-            grad[i] += step->proximal * (training->weights[i] - w->anchor[i]);
-    }
     optim.parts = cpu->threads != NULL ? THREADS : 1;
     for (optim.part = 0; optim.part < optim.parts; optim.part++)
         nn_optim_apply(&optim, w->model, step->number, step->share.count, training->weights, grad,

@@ -77,8 +77,7 @@ static bool device_train(struct runner *runner, struct training *training)
 {
     const struct workload *w = runner->workload;
     const size_t parameters = nn_model_parameters(w->model);
-    bool ok = store(runner, NN_WEIGHTS, training->weights) &&
-              (!w->config.has_anchor || store(runner, NN_ANCHOR, w->anchor));
+    bool ok = store(runner, NN_WEIGHTS, training->weights);
 
     for (uint32_t i = 0; ok && i < w->config.vectors; i++)
         ok = store(runner, NN_FIRST_STATE + i, training->state + i * parameters);

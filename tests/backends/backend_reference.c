@@ -15,8 +15,6 @@ static void update(struct runner *runner, const struct nn_step *step, float *gra
 {
     const struct workload *w = runner->workload;
 
-    if (step->proximal > 0.0f)
-        reference_add_proximal(w->model, step->proximal, training->weights, w->anchor, grad);
     reference_update(w->model, &step->optim,
                      &(struct nn_update){.step = step->number,
                                          .samples = step->share.count,

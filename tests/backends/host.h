@@ -18,7 +18,7 @@ struct host_engine {
     /* The tree sum of the leaves' gradients. */
     void (*sum)(struct runner *runner, const float *weights, const struct leaves *leaves,
                 float *grad, struct nn_result *results);
-    /* The proximal term and the optimizer. */
+    /* The optimizer. */
     void (*update)(struct runner *runner, const struct nn_step *step, float *grad,
                    struct training *training);
     /* The outputs are (outputs, count). */

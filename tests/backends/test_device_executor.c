@@ -177,8 +177,6 @@ static void check_critical_clips(struct nn_device *device, uint64_t seed)
         .share = workload.share, .optim = {.lr = 1e6}, .number = 1, .results = results};
     size_t finite;
 
-    if (workload.config.has_anchor)
-        nn_executor_store(executor, NN_ANCHOR, workload.anchor);
     nn_executor_store(executor, NN_WEIGHTS, workload.weights);
     ck_assert_int_eq(nn_executor_gradient(executor, &step.share, gradient, results), 0);
     step.optim.clip = critical_clip(&workload, gradient) * (1.0 - ULPS * 0x1p-53);

@@ -148,7 +148,6 @@ static void note_training(const struct workload *w)
     WANT_EACH(NN_RATE_STEP + 1, optim->rate == n && w->step_count > 2);
     WANT(optim->warmup > 0);
     WANT(optim->clip > 0.0 && optim->clip < 0.1);
-    WANT(w->config.has_anchor);
     WANT(w->first_call_steps > 40);
     WANT(w->first_call_steps < w->step_count);
     WANT(w->steps[w->step_count - 1].share.epoch > w->steps[0].share.epoch);

@@ -282,15 +282,12 @@ static void draw_state(struct workload *w, struct random *random)
 
     w->config.vectors = nn_optim_vectors(&first->optim);
     w->state = must_floats(w->config.vectors * parameters);
-    w->anchor = must_floats(parameters);
     for (size_t i = 0; first->number > 1 && i < w->config.vectors * parameters; i++) {
         const float value = 0.05f * random_float(random);
         const bool is_square = i >= parameters || first->optim.kind == NN_RMSPROP;
 
         w->state[i] = is_square ? value * value + 1e-4f : value;
     }
-    for (size_t i = 0; w->config.has_anchor && i < parameters; i++)
-        w->anchor[i] = w->weights[i] + 0.1f * random_float(random);
 }
 
 static void draw_steps(struct workload *w, struct random *random)
@@ -301,14 +298,9 @@ static void draw_steps(struct workload *w, struct random *random)
     const struct nn_optim optim = draw_optim(random, first);
     struct nn_share share = {.step = first - 1, .epoch = random_between(random, 0, 3)};
 
-    w->config.has_anchor = random_one_in(random, 4);
     for (size_t i = 0; i < w->step_count; i++) {
         share.count = at_most(batch, (double)(samples - share.position));
-        w->steps[i] =
-            (struct nn_step){.share = share,
-                             .optim = optim,
-                             .number = first + i,
-                             .proximal = w->config.has_anchor ? 0.05f * (float)share.count : 0.0f};
+        w->steps[i] = (struct nn_step){.share = share, .optim = optim, .number = first + i};
         share.step++;
         share.position = (share.position + share.count) % samples;
         share.epoch += share.position == 0;
@@ -363,7 +355,6 @@ void workload_close(struct workload *workload)
     nn_floats_free(workload->constants);
     nn_floats_free(workload->weights);
     nn_floats_free(workload->state);
-    nn_floats_free(workload->anchor);
     nn_floats_free(workload->samples);
 }
 
@@ -413,8 +404,7 @@ void workload_print(const struct workload *workload, FILE *out)
     fprintf(out, "  batch %u, leaf %u; %" PRIu64 " test samples, leaf %u; %zu predictions\n",
             config->batch_max, config->leaf, workload->test_count, config->test_leaf,
             workload->sample_count);
-    fprintf(out, "  %zu steps (%zu in the first call) of %s, decay %g, clip %g, proximal %g%s\n",
+    fprintf(out, "  %zu steps (%zu in the first call) of %s, decay %g, clip %g%s\n",
             workload->step_count, workload->first_call_steps, optimizers[optim->kind],
-            optim->weight_decay, optim->clip, (double)workload->steps[0].proximal,
-            workload->hashes ? ", hashes" : "");
+            optim->weight_decay, optim->clip, workload->hashes ? ", hashes" : "");
 }

@@ -36,7 +36,7 @@ struct workload {
     float *constants;
 
     /* Each has a float for each parameter, and the state has config.vectors times as many. */
-    float *weights, *state, *anchor;
+    float *weights, *state;
 
     struct nn_share share;                    /* for a gradient on its own */
     struct nn_step steps[WORKLOAD_STEPS_MAX]; /* their `results` and `hash` are NULL */

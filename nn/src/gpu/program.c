@@ -30,12 +30,11 @@ struct resident resident_of(const struct nn_executor_config *config, uint32_t pa
     const struct nn_model *model = config->model;
     const bool has_vector[] = {[NN_WEIGHTS] = true,
                                [NN_FIRST_STATE] = config->vectors >= 1,
-                               [NN_SECOND_STATE] = config->vectors >= 2,
-                               [NN_ANCHOR] = config->has_anchor};
+                               [NN_SECOND_STATE] = config->vectors >= 2};
     struct resident r = {.end = FIRST_PLACE, .pass_leaves = pass_leaves, .processors = processors};
     uint64_t gradients = 0;
 
-    for (int vector = NN_WEIGHTS; vector <= NN_ANCHOR; vector++)
+    for (int vector = NN_WEIGHTS; vector <= NN_SECOND_STATE; vector++)
         r.vectors[vector] = region_take(&r.end, has_vector[vector] ? model->parameters : 0);
     if (config->batch_max > 0) {
         while ((uint64_t)config->leaf * pass_leaves << gradients++ < config->batch_max)
@@ -248,17 +247,6 @@ static void launch_update(const struct builder *b, const char *kernel, size_t bl
                     sizeof *job);
 }
 
-static void record_proximal(const struct builder *b, uint32_t step)
-{
-    const struct resident *r = b->resident;
-    struct update_job job = update_job_of(b, step);
-
-    job.weights = recorder_reads(b->recorder, r->vectors[NN_WEIGHTS]);
-    job.anchor = recorder_reads(b->recorder, r->vectors[NN_ANCHOR]);
-    job.gradient = recorder_writes(b->recorder, region_part(r->gradients, 0, job.count));
-    launch_update(b, "add_proximal", div_ceil(job.count, UPDATE_FLOATS), &job);
-}
-
 static void record_clipping(const struct builder *b, uint32_t step)
 {
     struct update_job job = update_job_of(b, step);
@@ -275,8 +263,6 @@ static void record_update(const struct builder *b, uint32_t step)
 {
     const struct resident *r = b->resident;
 
-    if (b->config->has_anchor)
-        record_proximal(b, step);
     if (b->shape->clips)
         record_clipping(b, step);
     struct update_job job = update_job_of(b, step);

@@ -11,7 +11,7 @@
 
 /* The memory that outlasts a program.  All programs share what lies behind it. */
 struct resident {
-    struct region vectors[NN_ANCHOR + 1];
+    struct region vectors[NN_SECOND_STATE + 1];
     struct region gradients; /* the step's, then those of subtrees that wait for their neighbour */
     uint64_t gradient_stride;
     struct region constants, stretches, hash_constants;

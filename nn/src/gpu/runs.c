@@ -350,8 +350,7 @@ static int start_steps(struct run *run, void *work)
         *record_at(run, i) = (struct step_record){.trained = factors.trained,
                                                   .moving = factors.moving,
                                                   .clip = step->optim.clip,
-                                                  .samples = step->share.count,
-                                                  .proximal = step->proximal};
+                                                  .samples = step->share.count};
         if (set_share(run, i, &step->share, training->given) < 0)
             return run->executor->status;
     }

@@ -4,17 +4,6 @@
 #include "../model/optim.h"
 #include "reference.h"
 
-void reference_add_proximal(const struct nn_model *model, float factor, const float *weights,
-                            const float *anchor, float *grad)
-{
-    for (uint32_t t = 0; t < nn_model_tensors(model); t++) {
-        const struct nn_tensor tensor = nn_model_tensor(model, t);
-
-        for (size_t i = tensor.offset; !tensor.moving && i < tensor.offset + tensor.count; i++)
-            grad[i] += factor * (weights[i] - anchor[i]);
-    }
-}
-
 /* ---------- clipping ---------- */
 
 /* As a sum in lanes, but with 32 of them and in double, where the squares are exact. */

@@ -30,10 +30,6 @@ struct nn_result reference_evaluate(const struct nn_model *model, const float *w
 void reference_predict(const struct nn_model *model, const float *weights, const float *sample,
                        float *outputs);
 
-/* Adds factor (weight - anchor) to the gradient of each learned weight. */
-void reference_add_proximal(const struct nn_model *model, float factor, const float *weights,
-                            const float *anchor, float *grad);
-
 /* As nn_optim_apply.  It does not read update->clip, or change update->grad_sum. */
 void reference_update(const struct nn_model *model, const struct nn_optim *optim,
                       const struct nn_update *update);

@@ -58,7 +58,6 @@ struct nn_executor_config {
     uint32_t batch_max; /* samples of a gradient; 0: it does not train */
     uint32_t test_leaf; /* samples of a leaf of nn_executor_evaluate */
     uint32_t vectors;   /* of the optimizer's state, for nn_executor_train */
-    bool has_anchor;
 };
 
 struct nn_executor;
@@ -80,7 +79,7 @@ const struct nn_error *nn_executor_error(const struct nn_executor *executor);
 int nn_executor_prove(struct nn_executor *executor, const struct nn_optim *optim);
 
 /* Each has one float for each parameter. */
-enum nn_vector { NN_WEIGHTS, NN_FIRST_STATE, NN_SECOND_STATE, NN_ANCHOR };
+enum nn_vector { NN_WEIGHTS, NN_FIRST_STATE, NN_SECOND_STATE };
 
 int nn_executor_store(struct nn_executor *executor, enum nn_vector vector, const float *from);
 int nn_executor_fetch(struct nn_executor *executor, enum nn_vector vector, float *to);
@@ -103,9 +102,8 @@ int nn_executor_gradient(struct nn_executor *executor, const struct nn_share *sh
 /* A gradient, and nn_optim_apply with it. */
 struct nn_step {
     struct nn_share share;
-    struct nn_optim optim; /* all steps of a call have the same kind, and all or none clip */
-    uint64_t number;       /* the `step` of nn_optim_apply */
-    float proximal;        /* first adds this times (weight - anchor) to the trained gradients */
+    struct nn_optim optim;     /* all steps of a call have the same kind, and all or none clip */
+    uint64_t number;           /* the `step` of nn_optim_apply */
     struct nn_result *results; /* gets one for each leaf */
     uint64_t *hash;            /* gets nn_hash64 of the new weights; NULL in all steps or in none */
 };

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* The proximal term, the clipping and the update, in this order. */
+/* The clipping and the update, in this order. */
 #include "common.h"
 #include "update_jobs.h"
 
@@ -37,26 +37,6 @@ INLINE uint32_t trained_mask(GLOBAL const float *memory, const struct update_job
         mask |= (low % 2 == 0 ? 1u : 0u) << e;
     }
     return mask;
-}
-
-KERNEL(add_proximal, update_job, UPDATE_THREADS, 4)
-{
-    const uint32_t first = (BLOCK_X * UPDATE_THREADS + THREAD) * 4;
-    const float factor = record_of(memory, job)->proximal;
-    float weights[4], anchor[4], gradient[4];
-
-    if (first >= job.count || !(factor > 0.0f))
-        return;
-    load4(weights, memory + (job.weights + first));
-    load4(anchor, memory + (job.anchor + first));
-    load4(gradient, memory + (job.gradient + first));
-    const uint32_t trained = trained_mask(memory, job, first);
-
-    EACH_INDEX (e, 4) {
-        if ((trained >> e & 1) != 0)
-            gradient[e] += factor * (weights[e] - anchor[e]);
-    }
-    store4(memory + (job.gradient + first), gradient);
 }
 
 /* Adds the sums of the first `threads` threads as a tree.  Every thread gets the result. */

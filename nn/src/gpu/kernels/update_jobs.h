@@ -12,13 +12,13 @@ struct step_record {
     struct step trained, moving; /* the device rewrites trained.scale if it clips */
     double clip;                 /* the largest norm */
     uint32_t samples;
-    float proximal;
+    uint32_t unused;
 };
 
 struct update_job {
     double squares_error; /* as squares_relative_error gives it */
     uint32_t count, kind;
-    place weights, first, second, anchor, gradient;
+    place weights, first, second, gradient;
     place record;
     place failed; /* becomes 1 if a new weight is not finite */
 
@@ -28,7 +28,6 @@ struct update_job {
 
     place squares; /* a double for each block of sum_squares */
     uint32_t square_blocks;
-    uint32_t unused;
 };
 
 enum {
