@@ -237,16 +237,20 @@ END_TEST
 /* The bursts of an all-reduce build a queue of their own, which drains before the next step. */
 START_TEST(backoff__a_queue_that_drains_is_no_evidence)
 {
-    const struct periods drained = {100, 8, 8, 0};
-    const struct periods queued = {100, 8, 8, 8000000};
-    struct sender s = {.seq = 0};
+    const struct periods losses[] = {{100, 8, 8, 0}, {3, 3, 3, 0}}; /* below and above a fifth */
 
-    allowed_share(&s, drained, 5000);
-    for (unsigned step = 0; step < 50; step++) {
-        allowed_share(&s, drained, 2);
-        ck_assert_msg(allowed_share(&s, queued, 200) == 1, "step %u", step);
+    for (size_t i = 0; i < sizeof losses / sizeof *losses; i++) {
+        struct periods queued = losses[i];
+        struct sender s = {.seq = 0};
+
+        queued.queue_ns = 8000000;
+        allowed_share(&s, losses[i], 5000);
+        for (unsigned step = 0; step < 50; step++) {
+            allowed_share(&s, losses[i], 2);
+            ck_assert_msg(allowed_share(&s, queued, 200) == 1, "loss %zu, step %u", i, step);
+        }
+        ck_assert(allowed_share(&s, queued, 20000) < 0.1);
     }
-    ck_assert(allowed_share(&s, queued, 20000) < 0.1);
 }
 END_TEST
 

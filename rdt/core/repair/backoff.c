@@ -4,6 +4,7 @@
 enum {
     MEMORY_PACKETS = 512, /* the counts are halved here */
     MEASURED_PACKETS = MEMORY_PACKETS / 2,
+    STANDING_PACKETS = MEMORY_PACKETS / 4,
     PAUSE_PACKETS = 2048,
     DOUBLINGS_MAX = 4,
     STANDING_QUEUE_NS = 2000000,
@@ -33,15 +34,15 @@ static uint64_t shorter(uint64_t a_ns, uint64_t b_ns)
 static bool is_link_full(const struct backoff *b, uint64_t min_rtt_ns)
 {
     const struct loss_counts all = loss_counts_sum(b->data, b->repairs);
-    const uint64_t queued_ns = min_rtt_ns + STANDING_QUEUE_NS;
+    const bool has_queue =
+        shorter(b->least_rtt_ns, b->earlier_rtt_ns) > min_rtt_ns + STANDING_QUEUE_NS;
 
     if (loss_counts_exceed(b->repairs, b->data, odds_of_repairs))
         return true;
-    if (exceeds_ceiling(b)) /* a short queue drains now and then, so one period is enough */
-        return b->least_rtt_ns > queued_ns ||
+    if (exceeds_ceiling(b)) /* the queue is then the only evidence, so it must have lasted */
+        return (has_queue && b->data.packets >= STANDING_PACKETS) ||
                (knows_before(b) && loss_counts_exceed(all, b->before, 1));
-    return shorter(b->least_rtt_ns, b->earlier_rtt_ns) > queued_ns &&
-           loss_counts_exceed(all, b->before, odds_of_rise);
+    return has_queue && loss_counts_exceed(all, b->before, odds_of_rise);
 }
 
 static struct loss_counts *counts_of(struct backoff *b, const struct path_loss *loss,
