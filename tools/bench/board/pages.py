@@ -77,7 +77,7 @@ def _headlines(board: Record) -> Iterator[str]:
     cpus = dict.fromkeys(scores.setup_of(board, name)["CPU"] for name in _measured(board))
     yield from map(claim, wins)
     yield "\n![Time against packet loss, for Gradwire, TCP and Gloo](docs/benchmarks/loss.svg)\n"
-    yield f"All ran on one computer ({'; '.join(cpus)}). The links were emulated. Gradwire does not always win:\n"
+    yield f"Each ran on one computer ({'; '.join(cpus)}). The links were emulated. Gradwire does not always win:\n"
     yield from (claim(name) for name in HEADLINES if name not in wins)
 
 
