@@ -215,14 +215,28 @@ def _in_background(call: Callable[[], None]) -> None:
         call()
 
 
-def _is_out_of_time(error: BaseException | None) -> bool:
-    """Whether a timeout, a cancellation or an interrupt has led to the error."""
-    cancelled = getattr(sys.modules.get("asyncio"), "CancelledError", ())
+def _is_caused_by(error: BaseException | None, *kinds: Any) -> bool:
     while error is not None:
-        if isinstance(error, (TimeoutError, KeyboardInterrupt, Interrupted, cancelled)):
+        if isinstance(error, kinds):
             return True
         error = error.__context__
     return False
+
+
+def _is_out_of_time(error: BaseException | None) -> bool:
+    """Whether a timeout, a cancellation or an interrupt has led to the error."""
+    cancelled = getattr(sys.modules.get("asyncio"), "CancelledError", ())
+    return _is_caused_by(error, TimeoutError, KeyboardInterrupt, Interrupted, cancelled)
+
+
+def _is_task_cancelled() -> bool:
+    """Whether the running task is cleaning up after its own cancellation, which is how asyncio delivers Ctrl-C."""
+    if not _is_in_event_loop():
+        return False
+    import asyncio
+
+    task = asyncio.current_task()
+    return bool(task and task.cancelling()) and _is_caused_by(sys.exception(), asyncio.CancelledError)
 
 
 class _Closing:
@@ -680,16 +694,17 @@ class Endpoint:
     def close(self, timeout: float | None = None) -> None:
         """Waits until the peer has every message, and raises if it does not. Closes in either case.
 
-        The peer sees an abort if it raises, or if it cleans up after Ctrl-C.
+        The peer sees an abort if it raises, or if it cleans up after Ctrl-C. A task that cleans up after its
+        cancellation aborts at once.
         """
-        self._deliver_and_end(timeout, self._send_turns.is_idle and not current_interrupt())
+        if _is_task_cancelled():
+            self.abort()
+        else:
+            self._deliver_and_end(timeout, self._send_turns.is_idle and not current_interrupt())
 
     async def close_async(self, timeout: float | None = None) -> None:
         """As `close`, after the waiting `send_async` calls. It aborts if it is cancelled, or cleans up after that."""
-        import asyncio
-
-        task = asyncio.current_task()
-        if task and task.cancelling() and isinstance(sys.exception(), asyncio.CancelledError):
+        if _is_task_cancelled() or current_interrupt():
             await _call_async(self.abort)
         else:
             await self._finish_async(timeout)

@@ -101,6 +101,42 @@ class AsyncioTest(Ending, unittest.IsolatedAsyncioTestCase):
         with self.assertRaisesRegex(gradwire.PeerError, "aborted"):
             await anext(self.server)
 
+    async def test_a_blocking_close_after_a_cancellation_aborts(self):
+        with self.assertRaises(TimeoutError):
+            async with asyncio.timeout(0):
+                with contextlib.closing(self.client):
+                    await asyncio.Event().wait()
+        self.assertEqual(self.messages_before_abort(self.server), [])
+
+    async def test_a_close_aborts_if_the_cleanup_of_a_cancellation_has_failed(self):
+        with self.assertRaises(ValueError):
+            async with asyncio.timeout(0):
+                try:
+                    await asyncio.Event().wait()
+                except asyncio.CancelledError as error:
+                    try:
+                        raise ValueError from error
+                    finally:
+                        await self.client.close_async()
+        self.assertEqual(self.messages_before_abort(self.server), [])
+
+    async def test_a_close_after_ctrl_c_aborts(self):
+        try:
+            raise KeyboardInterrupt
+        except KeyboardInterrupt:
+            await self.client.close_async()
+        self.assertEqual(self.messages_before_abort(self.server), [])
+
+    async def test_a_close_after_cancelling_a_different_task_has_finished(self):
+        reader = asyncio.create_task(self.client.receive_async())
+        self.client.send(b"last")
+        reader.cancel()
+        try:
+            await reader
+        except asyncio.CancelledError:
+            self.client.close()
+        self.assertEqual(list(self.server), [b"last"])
+
     async def test_waiting_sends_keep_their_order_and_precede_the_close(self):
         count = self.fill_queues()
         messages = [bytes([number]) + LARGE[: (1 << 20) * (number % 2)] for number in range(20)]
