@@ -21,7 +21,7 @@ gradwire_script_test(NAME netem_zone_options LABELS netns slow long TIMEOUT 120
   counters_and_plot refusals)
 gradwire_script_test(NAME netem_seed_rules LABELS netns TIMEOUT 120
   COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/seeds.py ${PROJECT_BINARY_DIR}
-  downlinks_inherit_the_seed a_seed_selects_our_engine)
+  downlinks_inherit_the_seed random_links_select_our_engine)
 gradwire_script_test(NAME netem_seeds LABELS netns slow long TIMEOUT 120
   COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/seeds.py ${PROJECT_BINARY_DIR}
   runs_differ_and_repeat changed_links_keep_the_seed)

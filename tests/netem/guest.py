@@ -21,9 +21,9 @@ measure = runpy.run_path(str(NETEM / "compare"))["measure"]
 
 @contextlib.contextmanager
 def network_of(count, *texts, stay=False):
-    network = nets.up("test", count, texts, stay=stay)
+    network = nets.up("test", count, texts, "kernel", stay=stay)
     try:
-        check(network.state["engine"] == "kernel", "the default engine is not the kernel's")
+        check(nets.choose("auto", [Link("delay=1ms")]) == "kernel", "the default engine is not the kernel's")
         yield network
     finally:
         network.down()

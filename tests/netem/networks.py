@@ -534,11 +534,11 @@ def profiles_parse():
 
 def marks_need_our_engine():
     """Where the kernel has netem, `auto` still takes ours for what netem cannot do."""
-    links = [Link("rate=10mbit,ecn=16k"), Link("loss=5%")]
+    links = [Link("rate=10mbit,ecn=16k"), Link("rate=10mbit")]
     has_netem, kernel.has_netem = kernel.has_netem, lambda: True
     try:
         check(nets.choose("auto", links) == "ours", "ecn= and the kernel's engine")
-        check(nets.choose("auto", links[1:]) == "kernel", "loss alone and ours")
+        check(nets.choose("auto", links[1:]) == "kernel", "a rate alone and ours")
     finally:
         kernel.has_netem = has_netem
 

@@ -80,13 +80,21 @@ def downlinks_inherit_the_seed():
     check(predicted("down.seed=2,seed=1") == predicted("seed=2"), "down.seed= does not override it")
 
 
-def a_seed_selects_our_engine():
+def random_links_select_our_engine():
+    random_texts = ("loss=1%", "loss=1%,seed=0", "delay=2ms,jitter=1ms", "reorder=1%", "duplicate=1%", "corrupt=1%")
     with mock.patch.object(kernel, "has_netem", lambda: True), mock.patch.object(kernel, "has_tool", lambda _: True):
-        engines = [nets.choose("auto", [Link(text)]) for text in ("loss=1%", "loss=1%,seed=0")]
-    check(engines == ["kernel", "ours"], str(engines))
+        for text in random_texts:
+            check(nets.choose("auto", [Link(""), Link(text)]) == "ours", f"{text} would have no seed")
+            check(nets.choose("kernel", [Link(text)]) == "kernel", f"{text} overrides --engine kernel")
+        check(nets.choose("auto", [Link(""), Link("delay=2ms,rate=1mbit")]) == "kernel", "no link is random")
 
 
 if __name__ == "__main__":
     skip_without_tun()
-    cases = (runs_differ_and_repeat, changed_links_keep_the_seed, downlinks_inherit_the_seed, a_seed_selects_our_engine)
+    cases = (
+        runs_differ_and_repeat,
+        changed_links_keep_the_seed,
+        downlinks_inherit_the_seed,
+        random_links_select_our_engine,
+    )
     main({case.__name__: case for case in cases})

@@ -57,11 +57,14 @@ def new_seed() -> int:
     return random.SystemRandom().randrange(10**9)
 
 
+def is_random(text: str) -> bool:
+    """Whether the link may draw random numbers."""
+    return any(key.removeprefix("down.") not in CERTAIN_KEYS for key in split(text))
+
+
 def with_seed(text: str, seed: int) -> str:
     """Adds the seed to a link that has none, if the link draws random numbers."""
-    keys = split(text)
-    is_random = any(key.removeprefix("down.") not in CERTAIN_KEYS for key in keys)
-    return f"{text},seed={seed}" if is_random and "seed" not in keys else text
+    return f"{text},seed={seed}" if is_random(text) and "seed" not in split(text) else text
 
 
 def with_absolute_paths(text: str) -> str:
@@ -124,7 +127,7 @@ class Link:
         self.has_mtu = "mtu" in keys
         self.queue = number(keys["queue"], SIZES) if "queue" in keys else max(65536, self.rate / 80)
         self.ecn = "ecn" in keys
-        self.has_seed = "seed" in keys
+        self.is_random = is_random(text)
         # Only linkemu knows what these mean, so the numbers here do not describe such a link.
         self.model_settings = [join({key: value}) for key, value in keys.items() if key not in STEADY_KEYS]
         # The settings that the kernel's netem cannot emulate.

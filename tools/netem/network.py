@@ -422,7 +422,8 @@ def choose(engine, links, zones=()):
     netem = kernel.has_netem()
     if engine == "auto":
         usable = netem and all(map(kernel.has_tool, kernel.TOOLS))
-        return "kernel" if usable and not any(link.needs_linkemu or link.has_seed for link in links) else "ours"
+        # Only ours has a seed that repeats a random link.
+        return "kernel" if usable and not any(link.needs_linkemu or link.is_random for link in links) else "ours"
     for link in links:
         if link.needs_linkemu and not link.ecn:  # qdiscs.py explains that one
             raise Failure(f"{link.needs_linkemu[0]}: the kernel engine does not support it; use --engine ours", 3)
