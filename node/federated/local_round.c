@@ -8,8 +8,9 @@
 static const double step_max = 1;
 
 /* A correction lets a site's own gradient be far larger than the change that the sum allows.  A
- * gradient that is derived from the change is therefore sent in a unit that is this much larger. */
-enum { DERIVED_UNIT = 256 };
+ * gradient that is derived from the change is therefore sent in a unit that is this much larger.
+ * A small clip does not make the gradients smaller, so below this one the unit grows. */
+enum { DERIVED_UNIT = 256, DERIVED_CLIP_MIN = 8 };
 
 static size_t parameter_count(const struct local_round *local)
 {
@@ -176,6 +177,11 @@ static void limit_mean(struct local_round *local, const struct local_round_work 
         local->mean_gradient[i] = limited(local->mean_gradient[i], most);
 }
 
+static float derived_factor(const struct federated_plan *plan, float unit)
+{
+    return (float)((double)unit / DERIVED_UNIT * fmin(plan->clip / DERIVED_CLIP_MIN, 1));
+}
+
 /* false: a value exceeds the range of the sum.  Limiting it would single out this site. */
 static bool derive_mean(struct local_round *local, const struct local_round_work *work, float unit)
 {
@@ -183,7 +189,7 @@ static bool derive_mean(struct local_round *local, const struct local_round_work
     const float clip = (float)work->plan.clip, most = (float)local_round_mean_max(&work->plan);
     bool fits = true;
 
-    local->mean_factor = unit / DERIVED_UNIT;
+    local->mean_factor = derived_factor(&work->plan, unit);
     for (uint32_t idx = 0; idx < nn_model_tensors(model); idx++) {
         const struct nn_tensor tensor = nn_model_tensor(model, idx);
 
@@ -219,7 +225,7 @@ int local_round_train(struct local_round *local, const struct local_round_work *
     }
     const float unit = (float)unit_change(local, work);
 
-    if (isnormal(unit / DERIVED_UNIT))
+    if (isnormal(derived_factor(&work->plan, unit)))
         sum->finite = derive_mean(local, work, unit) && sum->finite;
     else
         limit_mean(local, work);

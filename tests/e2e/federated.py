@@ -548,6 +548,18 @@ def refusals():
             one_line(error, "train.federated.fraction: .*use sgd")
 
 
+def small_clip():
+    """The sites pull in opposite directions, so their corrections grow by the clip in every round."""
+    x = np.random.default_rng(1).normal(size=(8, 1)).astype("f4")
+    with Place(train=1, test=1, epochs=150, optimizer={"lr": 0.1}) as place:
+        for i, slope in enumerate((1, -1)):
+            np.savez(place.path / f"{i}.npz", x=x, y=slope * x[:, 0])
+        model = {"input": [1], "layers": [{"dense": 1, "init": {"constant": 0}}], "loss": "mse"}
+        configure(place, model, federated={"aggregation": "secure", "clip": 0.001, "local_epochs": 3})
+        federate(place, "run", ["0.npz", "1.npz"], "--set", "cluster.min_nodes=2")
+        check(place.summary("run")["steps"] == 150, str(place.summary("run")))
+
+
 def stop_and_resume():
     """One site trains in each round, so there are no corrections to lose.  federated_oracles.py resumes with those."""
     with Place(train=1, test=1, epochs=20, outer={"momentum": 0.5}) as place:
@@ -863,4 +875,4 @@ if __name__ == "__main__":
                                            approval_of_frozen_layers, private_by_default, asks_at_a_terminal,
                                            resumes_with_groups_of_one, unchecked_tables, log_targets, deep_images,
                                            calibrates_after_the_last_round, refusals_of_pooled_runs,
-                                           drops_leaves_of_one, changed_before_the_upgrade)})
+                                           drops_leaves_of_one, changed_before_the_upgrade, small_clip)})

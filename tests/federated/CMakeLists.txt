@@ -17,7 +17,7 @@ foreach(case one_node_equals_local fedprox_equals_numpy tables image_folders ref
              nodes_come_and_go own_decimal_mark unchecked_tables secure_batch_norm log_targets deep_images
              fixed_groups a_group_outlives_the_other private_by_default asks_at_a_terminal resumes_with_groups_of_one
              calibrates_after_the_last_round refusals_of_pooled_runs drops_leaves_of_one changed_before_the_upgrade
-             approval approval_of_frozen_layers early_stopping_follows_the_test_samples)
+             approval approval_of_frozen_layers early_stopping_follows_the_test_samples small_clip)
   gradwire_script_test(NAME e2e_federated_${case} TIMEOUT 180 LABELS e2e
     COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/e2e/federated.py ${case})
 endforeach()
@@ -34,5 +34,5 @@ gradwire_script_test(NAME e2e_federated_unequal TIMEOUT 600 LABELS e2e slow long
 gradwire_script_test(NAME e2e_federated_sums_many TIMEOUT 600 LABELS e2e slow long COMMAND ${oracles} sums 1 12)
 gradwire_script_test(NAME e2e_federated_converted TIMEOUT 600 LABELS e2e slow long COMMAND ${oracles} converted 0 10)
 set_property(TEST e2e_federated_nodes_come_and_go e2e_federated_asks_at_a_terminal APPEND PROPERTY LABELS threads)
-gradwire_label(long e2e_federated_calibrates_after_the_last_round)
+gradwire_label(long e2e_federated_calibrates_after_the_last_round e2e_federated_small_clip)
 gradwire_label(quick sim_federated e2e_federated_one_node_equals_local)

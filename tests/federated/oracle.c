@@ -17,9 +17,11 @@ struct site_round {
 };
 
 /* By which a mean gradient is multiplied for the sum. */
-static float mean_factor(const struct site_round *site)
+static float mean_factor(const struct federation_config *config, const struct site_round *site)
 {
-    return (float)(site->steps * study_lr) / 256;
+    const float of_clip = config->settings.threshold > 0 ? fminf(config->clip / 8, 1) : 1;
+
+    return (float)(site->steps * study_lr) / 256 * of_clip;
 }
 
 /* `values` gets the change of the weights, and then the scaled mean gradient.  That depends only on
@@ -58,7 +60,7 @@ static void train_site(const struct federation_config *config, const struct site
         const float clipped = fminf(fmaxf(values[i], -clip), clip);
 
         site->mean[i] = clipped / (float)(site->steps * study_lr) - site->correction[i];
-        values[STUDY_PARAMETERS + i] = mean_factor(site) * site->mean[i];
+        values[STUDY_PARAMETERS + i] = mean_factor(config, site) * site->mean[i];
     }
     nn_scratch_free(scratch);
 }
@@ -129,7 +131,8 @@ void oracle_train(struct oracle_state *state, struct oracle_sites *sites,
             continue;
         for (size_t i = 0; i < STUDY_PARAMETERS; i++)
             sites->corrections[site][i] =
-                sum[STUDY_PARAMETERS + i] / (float)samples / mean_factor(&work) - means[site][i];
+                sum[STUDY_PARAMETERS + i] / (float)samples / mean_factor(config, &work) -
+                means[site][i];
     }
     if (!round.is_probe)
         nn_optim_apply(&config->run.optim, config->run.model, round.round + 1, samples,
