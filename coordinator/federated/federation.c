@@ -46,6 +46,18 @@ static const char *mismatch_of(const struct federation_config *config,
     return NULL;
 }
 
+static bool is_full(const struct federation *fed)
+{
+    const struct members *members = &fed->life.members;
+    uint32_t ready = 0;
+
+    if (!fed->config.needs_all_sites || fed->config.settings.threshold == 0)
+        return false;
+    for (uint32_t i = 0; i < members->end; i++)
+        ready += member_is_ready(&members->all[i]);
+    return ready >= SECAGG_CLIENTS_MAX;
+}
+
 /* It may also be the same node, restarted before its old connection has timed out. */
 static void warn_of_namesake(struct members *members, const struct member *member, bool is_grouped)
 {
@@ -69,6 +81,14 @@ static bool on_member_up(void *job, struct member *member, const struct body_rea
         nn_schema_set_bytes(fed->config.schema, ready->has_bytes);
     const char *why = mismatch_of(&fed->config, ready);
 
+    /* Not for good: a restarted site gets its place once its old connection has timed out. */
+    if (!why && is_full(fed)) {
+        member_refuse(&fed->life.members, member,
+                      "with adam, adamw or rmsprop, the run admits only the sites that fit one "
+                      "secure sum",
+                      false);
+        return false;
+    }
     if (!why)
         why = sites_admit(&fed->sites, member, ready);
     if (!why && !roster_add(&fed->roster, member,

@@ -29,6 +29,7 @@ struct federation_config {
     /* Decides from the statistics whether the schema keeps standardizing.  NULL: it is settled. */
     bool (*needs_standardizing)(const struct nn_value_sizes *sizes, const struct nn_model *model);
     double fraction;
+    bool needs_all_sites; /* in each round, so it admits only those that fit one sum */
     float clip;
     uint32_t eval_every;
     uint64_t deadline_ns;

@@ -546,6 +546,8 @@ def refusals():
             words = ("--set", "train.federated.fraction=0.5", "--set", f"train.optimizer.name={name}")
             error = place.train("bad", "--listen", "127.0.0.1:0", *words, expect=2)[1]
             one_line(error, "train.federated.fraction: .*use sgd")
+        words = (*SECURE, "--nodes", 256, "--set", "train.optimizer.name=adam")
+        one_line(place.train("bad", "--listen", "127.0.0.1:0", *words, expect=2)[1], "cluster.nodes: .*at most 255")
 
 
 def small_clip():

@@ -12,6 +12,8 @@ gradwire_script_test(NAME sim_federated COMMAND sim_federated 1 ${seeds} LABELS 
 
 gradwire_test(NAME test_site SOURCES test_site.c study.c LIBS coordinator_core node_core m LABELS node)
 target_compile_definitions(test_site PRIVATE _GNU_SOURCE)
+gradwire_test(NAME test_admission SOURCES test_admission.c study.c LIBS coordinator_core node_core m LABELS coordinator)
+target_compile_definitions(test_admission PRIVATE _GNU_SOURCE)
 
 foreach(case one_node_equals_local fedprox_equals_numpy tables image_folders refusals stop_and_resume
              nodes_come_and_go own_decimal_mark unchecked_tables secure_batch_norm log_targets deep_images
