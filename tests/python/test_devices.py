@@ -5,6 +5,7 @@ import gc
 import threading
 import unittest
 import warnings
+from unittest import mock
 
 import gradwire.torch
 import torch
@@ -168,6 +169,23 @@ class DeviceTest(unittest.TestCase):
         with self.assertRaises(gradwire.MismatchError) as caught:  # The lengths differ by whole pieces.
             dist.all_reduce(torch.ones(2048 + 256 * rank, device="standin"))
         self.assertIn(f"has {2048 + 256 * rank} elements", caught.exception.__notes__[0])
+
+    @on_ranks(TWO)
+    def test_a_result_that_was_not_written_back_is_no_success(self, _rank):
+        load_standin()
+        for device in ("standin", "cpu"):
+            work = dist.all_reduce(torch.ones(1, device=device).expand(4), async_op=True)
+            dist.barrier()  # The error stays with its work.
+            for _ in range(2):
+                self.assertRaisesRegex(gradwire.Error, "cannot write the result.*more than one element", work.wait)
+            self.assertFalse(work.is_success())
+
+        values = torch.ones(3, device="standin")
+        work = dist.all_reduce(values, async_op=True)
+        with mock.patch.object(_staging, "upload", side_effect=KeyboardInterrupt):
+            self.assertRaises(KeyboardInterrupt, work.wait)
+        work.wait()
+        self.assertEqual(values.tolist(), [2] * 3)
 
     @on_ranks(TWO, GLOO_SOCKET_IFNAME="lo")
     def test_a_group_of_two_backends(self, rank):

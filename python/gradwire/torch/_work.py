@@ -135,6 +135,7 @@ def block_of(tensor: Tensor) -> Block:
 class Work(dist.Work):
     is_delivered = False  # all requests have succeeded, and their results are written back
     mismatch_note = ""  # explains the sizes in that error
+    _write_failure = ""  # why a result could not be written back
 
     def __init__(self, completer: Completer | None, result: list[Tensor]) -> None:
         """Without a completer, the work may finish in any order."""
@@ -173,6 +174,23 @@ class Work(dist.Work):
         self._profiled.append(torch.futures.Future())
         _internals.profile_until(name, self._profiled[-1])
 
+    def _write_back(self) -> None:
+        """After Ctrl-C, the next call continues. After a failure, every call raises it, and writes nothing more."""
+        try:
+            while self._copies:
+                tensor, copy = self._copies[-1]
+                with torch.inference_mode(tensor.is_inference()):
+                    if tensor.is_cpu:
+                        tensor.data.copy_(copy)
+                    else:
+                        _staging.upload(tensor.data, copy)
+                self._copies.pop()
+        except RuntimeError as error:
+            self._write_failure = f"cannot write the result into its tensor: {error}"
+            self._copies.clear()
+        if self._write_failure:
+            raise Error(self._write_failure)
+
     def _finish(self, timeout: float | None) -> None:
         try:
             for request in self.requests:
@@ -182,13 +200,7 @@ class Work(dist.Work):
                 error.add_note(self.mismatch_note)
             raise
         with self._lock:
-            while self._copies:
-                tensor, copy = self._copies.pop()
-                with torch.inference_mode(tensor.is_inference()):
-                    if tensor.is_cpu:
-                        tensor.data.copy_(copy)
-                    else:
-                        _staging.upload(tensor.data, copy)
+            self._write_back()
             while self._profiled:
                 self._profiled.pop().set_result(None)
         self.is_delivered = True
