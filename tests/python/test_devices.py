@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: MIT
 """Tensors on the stand-in accelerator must give the bits of tensors on the CPU."""
+import faulthandler
 import functools
 import gc
+import signal
 import threading
 import unittest
 import warnings
@@ -186,6 +188,33 @@ class DeviceTest(unittest.TestCase):
             self.assertRaises(KeyboardInterrupt, work.wait)
         work.wait()
         self.assertEqual(values.tolist(), [2] * 3)
+
+    @on_ranks(TWO)
+    def test_ctrl_c_ends_a_backward_pass_that_waits_for_a_silent_peer(self, rank):
+        load_standin()
+        signal.signal(signal.SIGINT, signal.default_int_handler)  # A test runner may have ignored it.
+        register = faulthandler.register
+
+        def press_when_watched(*arguments, **options):
+            register(*arguments, **options)
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+
+        for case in ("ddp", "hook", "all_reduce"):
+            group = dist.new_group()
+            model = torch.nn.Linear(16, 2).to("standin")
+            if case == "all_reduce":
+                model.weight.register_hook(lambda gradient, group=group: dist.all_reduce(gradient.clone(), group=group))
+            else:
+                model = DistributedDataParallel(model, process_group=group)
+            if case == "hook":
+                model.register_comm_hook(group, default_hooks.fp16_compress_hook)
+            loss = model(BATCHES[0, rank].to("standin")).sum()
+            if rank == 0:
+                with mock.patch.object(faulthandler, "register", press_when_watched):
+                    self.assertRaises(KeyboardInterrupt, loss.backward)
+                self.assertFalse(faulthandler.unregister(signal.SIGINT))
+            dist.barrier()
+            group.abort()
 
     @on_ranks(TWO, GLOO_SOCKET_IFNAME="lo")
     def test_a_group_of_two_backends(self, rank):

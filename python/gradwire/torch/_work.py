@@ -20,9 +20,8 @@ from .._binding import DTYPES
 from .._communicator import Block, Request
 from ..errors import Error, InputError, MismatchError
 from . import _internals, _staging
+from ._backward_interrupt import AUTOGRAD, wait_in_backward
 from ._future import interruptible
-
-_AUTOGRAD = "torch.autograd.graph"  # the module that starts a backward pass
 
 
 class Completer:
@@ -60,6 +59,7 @@ class Completer:
 
     def wait_for_hooks(self) -> None:
         if self._hooks_done and not self._is_current():
+            wait_in_backward(self._hooks_done.wait)
             self._hooks_done.wait()
 
     def track(self, work: "Work") -> None:
@@ -90,7 +90,7 @@ class Completer:
 def _is_hook(caller: FrameType | None) -> bool:
     """Whether Python code runs within a backward pass. DDP's built-in hook is C++, and has no frame of its own."""
     in_backward = _internals.in_backward()
-    return in_backward and caller is not None and caller.f_globals.get("__name__") != _AUTOGRAD
+    return in_backward and caller is not None and caller.f_globals.get("__name__") != AUTOGRAD
 
 
 def _is_ddp(caller: FrameType | None) -> bool:
@@ -98,7 +98,7 @@ def _is_ddp(caller: FrameType | None) -> bool:
     if not _is_hook(caller):
         return _internals.in_backward()
     frames = (frame for frame, _ in traceback.walk_stack(caller))
-    within_pass = itertools.takewhile(lambda frame: frame.f_globals.get("__name__") != _AUTOGRAD, frames)
+    within_pass = itertools.takewhile(lambda frame: frame.f_globals.get("__name__") != AUTOGRAD, frames)
     variables = (value for frame in within_pass for value in frame.f_locals.values())
     return any(type(value) is dist.GradBucket for value in variables)
 
@@ -191,7 +191,15 @@ class Work(dist.Work):
         if self._write_failure:
             raise Error(self._write_failure)
 
+    def _settles_within(self, seconds: float) -> bool:
+        with contextlib.suppress(Error):
+            if pending := next((request for request in self.requests if not request.done()), None):
+                pending.wait(seconds)
+        return self.is_settled()
+
     def _finish(self, timeout: float | None) -> None:
+        if timeout is None:
+            wait_in_backward(self._settles_within)
         try:
             for request in self.requests:
                 request.wait(timeout)
@@ -252,6 +260,7 @@ class Work(dist.Work):
 
     def _wait_for_requests(self) -> None:
         """Errors stay with the work."""
+        wait_in_backward(self._settles_within)
         with contextlib.suppress(Error):
             for request in self.requests:
                 request.wait()
