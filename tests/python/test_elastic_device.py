@@ -8,7 +8,7 @@ import standin
 import torch
 from children import Child, forked
 from elastic_case import GroupCase
-from gradwire import InputError, NumericError
+from gradwire import Error, InputError, NumericError
 from gradwire.torch import Elastic
 from gradwire.torch.elastic._fingerprints import Sampler, are_finite, fingerprints
 from gradwire.torch.elastic._replica import Replica
@@ -142,6 +142,42 @@ class Alone(GroupCase):
                     run.step(given, count=1)
                 self.assertAlmostEqual(run.loss, expected, 5)
             self.assertEqual(drained[-BATCH:], [factor != 1] * BATCH, mode)
+
+    @forked
+    def test_a_backward_pass_that_runs_out_of_memory_may_be_repeated_or_skipped(self):
+        def train(fails, is_repeated):
+            model = parameters([(4,)], standin.DEVICE)
+            with Elastic(model, sgd(model), checkpoint=False) as run:
+                for sample in run.batches(torch.arange(4.0), batch=4, micro_batch=1, shuffle=False):
+                    if sample == 2 and fails:
+                        loss = (model[0] - float(sample)).square().mean()
+                        standin.fail_allocation(2)
+                        self.assertRaises(torch.OutOfMemoryError, loss.backward)
+                        model.zero_grad()
+                    if sample != 2 or is_repeated:
+                        (model[0] - float(sample)).square().mean().backward()
+                    run.step()
+            return weights(model)
+
+        for is_repeated in (True, False):
+            assert_equal(train(True, is_repeated), train(False, is_repeated))
+
+    @forked
+    def test_a_step_that_runs_out_of_memory_cannot_continue(self):
+        def train(go_on):
+            model = parameters([(4,)], standin.DEVICE)
+            with Elastic(model, sgd(model), checkpoint=False) as run:
+                for sample in run.batches(torch.arange(4), batch=2, micro_batch=1):
+                    backward(model, int(sample))
+                    standin.fail_allocation()
+                    self.assertRaises(torch.OutOfMemoryError, run.step)
+                    if go_on == "break":
+                        break
+                    if go_on == "repeat":
+                        run.step()
+
+        for go_on in ("repeat", "continue", "break"):
+            self.assertRaisesRegex(Error, "run out of memory with a part of its work done", train, go_on)
 
     @forked
     def test_a_step_without_a_loss_waits_once(self):

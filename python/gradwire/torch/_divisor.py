@@ -166,6 +166,10 @@ class Divisors:
     def begin(self, samples: int, batch: int) -> None:
         """Starts a micro-batch."""
         self._samples, self._batch = samples, batch
+        self.forget_passes()
+
+    def forget_passes(self) -> None:
+        """Drops what has been read of this micro-batch."""
         self._terms: list[_Term] = []
         self._values: list[Download] = []  # of the losses whose divisor may stand in for 0
         self._outputs: Collection[Node] = ()

@@ -84,6 +84,9 @@ class Passes:
         thread, self._thread = self._thread, None  # Reentrant checkpointing runs further passes within this one.
         try:
             self._original(tensors, *arguments, **options)
+        except Exception:
+            self._reading.forget_passes()  # The gradients are incomplete, so the script must discard them.
+            raise
         finally:
             self._thread = thread
 
