@@ -126,6 +126,25 @@ class Alone(GroupCase):
             assert_close(elastic(shapes, as_a_graph, standin.DEVICE, mode=mode), plain(shapes))
 
     @forked
+    def test_a_replayed_backward_pass_is_refused(self):
+        def train(case):
+            model = parameters([(4,)], standin.DEVICE)
+            loss = model[0].square().mean()
+            loss.backward()
+            with Elastic(model, sgd(model), checkpoint=False) as run:
+                for index, _ in enumerate(run.batches(torch.arange(3), batch=1)):
+                    if case == "skipped":
+                        loss = model[0].square().mean()
+                    elif case == "skipped with the previous loss" and index == 0:
+                        loss = model[0].square().mean()
+                        loss.backward()
+                    run.step(loss)
+            return run.steps
+
+        self.assertRaisesRegex(InputError, "the same loss and no gradient", train, "replayed")
+        self.assertEqual([train("skipped"), train("skipped with the previous loss")], [3, 3])
+
+    @forked
     def test_reading_the_loss_leaves_the_backward_pass_queued(self):
         """The stand-in runs its queue for some kernels of `hand_in`, so this looks at the queue just before."""
         flag, drained, hand_in = torch.zeros(1, pin_memory=True), [], Replica.hand_in
