@@ -213,6 +213,11 @@ def folders():
         place.put(f"{AWKWARD}/part_4.npy", np.r_[X[:2], X[:1] * np.nan])
         place.fails(AWKWARD, saying="part_4.npy: row 2, column 0 is NaN")
 
+        for i, part in enumerate(np.split(X, 20)):
+            place.put(f"hex/{i:02x}.npy", part)
+        place.put("hex/README.md", "stray")
+        place.finds("hex")
+
         for i, rows in enumerate((slice(0), slice(25), slice(25, 60))):
             place.put(f"tables/day={i}/part.csv", table(["id", *NAMES], TEXTS[rows], X[rows]))
         place.fails("tables", saying="the partition day=1 is not read as a column .* --vectors")

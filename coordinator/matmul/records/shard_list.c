@@ -4,6 +4,7 @@
 #include <cluster/util/text.h>
 #include <coordinator/matmul/records/archive_names.h>
 #include <coordinator/matmul/records/folder_child.h>
+#include <coordinator/matmul/records/shard_order.h>
 #include <coordinator/setup/folder_kind.h>
 #include <coordinator/store/file_system.h>
 #include <nn/internal/file_head.h>
@@ -65,31 +66,6 @@ static void say_names(const struct input_request *request, const char *what,
 }
 
 /* ---------- names ---------- */
-
-/* Numbers count by their value, whatever their leading zeros.  strverscmp puts 010 before 09. */
-static int by_natural_order(const void *left, const void *right)
-{
-    const struct shard *first = left, *second = right;
-    const char *a = first->path, *b = second->path;
-
-    while (*a || *b) {
-        size_t len = 1;
-
-        if (strspn(a, DIGITS) > 0 && strspn(b, DIGITS) > 0) {
-            a += strspn(a, "0");
-            b += strspn(b, "0");
-            len = strspn(a, DIGITS);
-            if (len != strspn(b, DIGITS))
-                return len < strspn(b, DIGITS) ? -1 : 1;
-        }
-        const int order = memcmp(a, b, len);
-        if (order != 0)
-            return order;
-        a += len;
-        b += len;
-    }
-    return strcmp(first->path, second->path);
-}
 
 static bool differ_only_in_numbers(const struct shard *first, const struct shard *second)
 {
@@ -490,12 +466,6 @@ static const char *table_kind(const struct shard_list *list, const struct input_
     return best == KINDS || strcmp(suffixes[best % SUFFIXES], ".parquet") == 0 ? kind : NULL;
 }
 
-static void sort_shards(struct shard_list *list)
-{
-    if (list->count > 1)
-        qsort(list->shards, list->count, sizeof *list->shards, by_natural_order);
-}
-
 static bool is_link(const struct shard *file)
 {
     struct stat info;
@@ -512,7 +482,7 @@ static int by_identity(const void *left, const void *right)
         return a->opened.st_dev < b->opened.st_dev ? -1 : 1;
     if (a->opened.st_ino != b->opened.st_ino)
         return a->opened.st_ino < b->opened.st_ino ? -1 : 1;
-    return is_link(a) != is_link(b) ? is_link(a) - is_link(b) : by_natural_order(a, b);
+    return is_link(a) != is_link(b) ? is_link(a) - is_link(b) : strcmp(a->path, b->path);
 }
 
 /* Would the file be read, if the link to it would? */
@@ -582,7 +552,6 @@ static bool keep_current(struct shard_list *list, const struct input_request *re
     free(current.paths);
     assert(!ok || list->count > 0);
     list->log_hash = current.log_hash;
-    sort_shards(list);
     return ok;
 }
 
@@ -692,7 +661,7 @@ bool shard_list_open(struct shard_list *list, const struct input_request *reques
                      : add_file(list, request, request->path)))
         return false;
     drop_aliases(list, request, is_tree);
-    sort_shards(list);
+    shard_order_sort(list->shards, list->count);
     const char *table = is_tree ? table_kind(list, request) : NULL;
     if (is_tree && !table && !set_aside_others(list, request))
         return false;
@@ -700,6 +669,8 @@ bool shard_list_open(struct shard_list *list, const struct input_request *reques
         table || !list->is_folder ? table : folder_child_reason(list->shards, list->count);
     if (reason && !keep_current(list, request, reason))
         return false;
+    /* Again, since the order depends on all names, and some have gone. */
+    shard_order_sort(list->shards, list->count);
     if (!measure(list, request))
         return false;
     if (!list->is_folder)
@@ -791,7 +762,7 @@ bool shard_list_take_others(struct shard_list *list, const struct input_request 
     forget_others(list);
     say_names(request, "found no such vectors in", &unlike);
     say_names(request, "the shards also include", &added);
-    sort_shards(list);
+    shard_order_sort(list->shards, list->count);
     return measure(list, request);
 }
 

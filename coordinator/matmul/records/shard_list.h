@@ -12,7 +12,7 @@
 
 /* Zero it first, and close it even after a failure. */
 struct shard_list {
-    struct shard *shards; /* in natural order */
+    struct shard *shards; /* in the order of shard_order.h */
     size_t count, capacity;
     uint64_t len;              /* of all files */
     uint64_t log_hash;         /* of what a table's log changes in the files' rows; 0: nothing */
