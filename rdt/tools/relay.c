@@ -8,8 +8,8 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
-#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <termios.h>
@@ -191,12 +191,12 @@ void relay_run(struct rdt_socket *socket, const struct relay_config *config)
 {
     struct relay r = {.socket = socket, .config = *config};
     uint8_t buf[RELAY_MESSAGE_MAX];
-    char warning[200];
+    char warning[200], name[64];
     pthread_t input;
     size_t len;
     int failure;
 
-    r.reads_master = isatty(STDIN_FILENO) && ioctl(STDIN_FILENO, TIOCGPTN, &(unsigned){0}) == 0;
+    r.reads_master = isatty(STDIN_FILENO) && ptsname_r(STDIN_FILENO, name, sizeof name) == 0;
     progress_start(&r.progress);
     failure = pthread_create(&input, NULL, send_input, &r);
     if (failure)
