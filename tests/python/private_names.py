@@ -11,7 +11,7 @@ from pathlib import Path
 SOURCE = Path(__file__).resolve().parents[2]
 INTERNALS = SOURCE / "python/gradwire/torch/_internals.py"
 LIBRARIES = ("torch", "transformers", "peft")
-STANDARD = {"_asdict", "_fields", "_make", "_replace", "_exit", "_getframe"}  # documented by Python
+STANDARD = {"_asdict", "_fields", "_make", "_replace", "_exit", "_getframe", "_current_frames"}  # documented by Python
 
 
 def is_private(name):
