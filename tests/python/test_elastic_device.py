@@ -10,6 +10,7 @@ from children import Child, forked
 from elastic_case import GroupCase
 from gradwire import Error, InputError, NumericError
 from gradwire.torch import Elastic
+from gradwire.torch.elastic import _leftovers
 from gradwire.torch.elastic._fingerprints import Sampler, are_finite, fingerprints
 from gradwire.torch.elastic._replica import Replica
 from gradwire.torch.elastic._weights import Weights
@@ -260,6 +261,8 @@ class Together(GroupCase):
 
     def test_a_gradient_crosses_the_bus_once_in_pinned_pieces(self):
         def member(device, join):
+            # The checks of a member's first micro-batches copy a few values, in steps that depend on its share.
+            _leftovers._WATCHED_MICRO_BATCHES = 1
             model, steps, early, pinned = parameters(LARGE, device), [], 0, 0
             with Elastic(model, sgd(model), mode="sync", checkpoint=False, join=join) as run:
                 for sample in run.batches(torch.arange(16), batch=4, micro_batch=1, shuffle=False):
