@@ -3,7 +3,6 @@
 
 Writes the fixtures of the release built in RELEASE_TREE/build.  With cases, records only their results.
 """
-import gzip
 import io
 import json
 import lzma
@@ -15,7 +14,6 @@ import signal
 import struct
 import subprocess
 import sys
-import time
 import zlib
 from concurrent.futures import ThreadPoolExecutor
 
@@ -31,8 +29,9 @@ import results
 import searches
 import stopped
 import strategies
-import transport
 import unfinished
+from recording import (DEFAULT_DIRECTORY_SCRIPT, copy_run, interrupt, stop, stop_and_store, store, write, write_auto,
+                       write_checkpoints, write_frames, write_interfaces, write_json, write_partial, write_sites)
 from releases import CASES, COMMITS, RELEASES
 from workspace import FIXTURES, Workspace, finish
 
@@ -162,35 +161,6 @@ CONFIGS_ED2DCE32 = {
                       "image": {"black": 1000, "white": 30000, "background": "gray"}}, MLP, {}, batch=4),
 }
 CONFIGS_ED2DCE32["pixels"]["model"]["input"] = [1, 4, 4]
-# Its text is part of the name of its checkpoint directory.  The caller defines STOP.
-DEFAULT_DIRECTORY_SCRIPT = """\
-# SPDX-License-Identifier: MIT
-import signal
-
-import torch
-from gradwire.torch import Elastic
-
-model, RESULT = torch.nn.Linear(1, 1), []
-with Elastic(model, torch.optim.SGD(model.parameters(), lr=0.01), progress=False) as run:
-    for x in run.batches(torch.arange(6.0)[:, None], batch=1):
-        model(x).sum().backward()
-        run.step()
-        RESULT.append(int(x))
-        if run.steps == globals()["STOP"]:
-            signal.raise_signal(signal.SIGTERM)
-"""
-
-
-def write(name, content):
-    path = FIXTURES / name
-    path.parent.mkdir(parents=True, exist_ok=True)
-    data = content.encode() if isinstance(content, str) else content
-    path.write_bytes(gzip.compress(data, mtime=0) if name.endswith(".gz") else data)
-
-
-def write_json(name, value):
-    """One top-level key a line."""
-    write(name, "{\n" + ",\n".join(f'  "{key}": {json.dumps(item)}' for key, item in value.items()) + "\n}\n")
 
 
 def idx(array):
@@ -217,19 +187,6 @@ def write_data(part, count):
 def copy_sources(release):
     for path in release.glob("examples/*.json"):
         write(f"examples/{path.name}", path.read_text())
-
-
-def copy_run(work, run):
-    for path in work.path.glob(f"{run}/**/*"):
-        if path.is_file():
-            write(str(path.relative_to(work.path)), path.read_bytes())
-
-
-def stop(work, process, run, steps):
-    work.wait_for_steps(process, run, steps)
-    process.send_signal(signal.SIGTERM)
-    finish(process, 4)
-    copy_run(work, run)
 
 
 def write_stopped(work, source, run):
@@ -465,14 +422,6 @@ def write_trainer(release, version):
         write(f"{version}/trainer/finished/model.safetensors", commands.resume_trainer(work, version).read_bytes())
 
 
-def write_checkpoints(release, version):
-    write(f"{version}/elastic/default/train.py", DEFAULT_DIRECTORY_SCRIPT)
-    with Workspace(release, release / "build") as work:
-        groups.elastic(work, "save", release=version)
-        groups.split(work, "save", release=version)
-        copy_run(work, version)
-
-
 def write_0_3_0(release, names):
     if names:
         return
@@ -515,22 +464,6 @@ def write_0_4_0(release, names):
     write_hosted_runs(release, "0.4.0")
 
 
-def write_partial(work, command, name, fixture, records=3):
-    """Stops a product or search with the output `name`.  The command's slow link leaves time for that."""
-    process = work.coordinator(f"{command} --standalone 1")
-    directory = work.path / f"{name}.partial"
-    journal = directory / products.JOURNAL
-    while not journal.exists() or journal.stat().st_size < products.HEAD_LEN + records * products.RECORD_LEN:
-        assert process.poll() is None, f"{name} ended early: {process.stderr.read()}"
-        time.sleep(0.005)
-    process.send_signal(signal.SIGTERM)
-    finish(process, 4)
-    recorded, blocks = products.blocks_of(directory)
-    assert recorded < blocks, f"{name} has finished all of its {blocks} blocks"
-    for path in directory.iterdir():
-        write(f"{fixture}/{path.name}.xz", lzma.compress(path.read_bytes()))
-
-
 def write_products(release, version):
     with Workspace(release, release / "build") as work:
         for name, product in products.stored_by(version).items():
@@ -538,22 +471,6 @@ def write_products(release, version):
             slowness = 1000 if version in ("0.8.0", "0.9.0") else 200  # Those releases pack small integers.
             command = f"{product.command(name)} --impair rate={elements // slowness}kbit"
             write_partial(work, command, f"{name}.npy", f"{version}/products/{name}")
-
-
-def write_auto(release, version):
-    run = f"{version}/auto"
-    shutil.rmtree(FIXTURES / run, ignore_errors=True)
-    with Workspace(release, release / "build") as work:
-        source = strategies.arguments(f"{strategies.ADAPTIVE['auto_adam'][0]} epochs=5")
-        if version == "0.9.0":
-            source += f" {strategies.write_repeated_samples(work)} --set train.epochs=1 --set train.batch=8"
-        # Each layer enlarges the image, which makes a step slow and keeps the checkpoint small.
-        kernel = 17 if version == "0.8.0" else 9
-        enlarging = [{"conv": 1, "kernel": kernel, "pad": kernel - 1}, "tanh"]
-        layers = json.dumps(enlarging * 12 + ["global_pool", {"dense": 3}])
-        options = f"--set 'model.layers={layers}' --standalone 2 --threads 1 --impair delay=5ms --out {run}"
-        stop(work, work.coordinator(f"train {source} {options}"), run, 1)
-        assert '"workers":2' in work.text(f"{run}/run.jsonl"), "the run took no local steps; record on an idle machine"
 
 
 def write_0_5_0(release, names):
@@ -583,33 +500,12 @@ def write_answers(release):
         copy_run(work, "0.6.0/eval")
 
 
-def write_interfaces(release):
-    for header in programs.HEADERS:
-        write(f"include/{header}", next(release.glob(f"*/include/{header}")).read_text())
-    paths = (".", ":!docs", ":!man", ":!examples", ":!README.md")
-    archive = subprocess.check_output(["git", "-C", release / "rdt", "archive", "HEAD", *paths])
-    write(transport.SOURCE, lzma.compress(archive))
-
-
 def write_old_tilings(release):
     with Workspace(release, release / "build") as work:
         searches.write_long_inputs(work)
         for name in searches.OLD_TILINGS:
             command = f"{searches.command(name)} --impair rate=200kbit"
             write_partial(work, command, f"{name}.npz", f"0.6.0/searches/{name}")
-
-
-def store(work, directory, fixture):
-    for root in (FIXTURES, work.path):
-        shutil.rmtree(root / fixture, ignore_errors=True)
-    unfinished.store(work, work.path / directory, fixture)
-    copy_run(work, fixture)
-
-
-def write_frames(release, version):
-    with Workspace(release, release / "build") as work:
-        programs.run_python(work, os.environ["GRADWIRE_PYTHON"], "frames.py", version, "save")
-        store(work, "frames", f"{version}/frames")
 
 
 def write_0_6_0(release, names):
@@ -690,20 +586,6 @@ def write_data_0_8_0():
     write("0.8.0/data/images/dark/left-out.bmp", header + pixels)
 
 
-def interrupt(work, processes, run, steps):
-    work.wait_for_steps(processes[0], run, steps)
-    processes[0].send_signal(signal.SIGTERM)
-    finish(processes[0], 4)
-    for node in processes[1:]:
-        commands.exit_code(node)
-
-
-def stop_and_store(work, version, name, command, steps=6):
-    slowly = "--impair delay=30ms" + ("" if name in stopped.KEY_OPTIONS else " --standalone 1")
-    interrupt(work, stopped.start_run(work, name, f"{command} {slowly}"), name, steps)
-    store(work, name, f"{version}/runs/{name}")
-
-
 def write_fast_run(release):
     with Workspace(release, release / "build") as work:
         stop_and_store(work, "0.8.0", "fast", f"train {stopped.OLD_FAST} --set train.epochs=5 --out fast")
@@ -733,15 +615,6 @@ def write_guessed_encodings(release):
         for name in stopped.GUESSED:
             source = f"{stopped.TABLE}/{name}.csv".replace("WORKSPACE", str(work.path))
             stop_and_store(work, "0.8.0", name, f"train {source} --out {name}")
-
-
-def write_sites(release, version):
-    with Workspace(release, release / "build") as work:
-        interrupt(work, stopped.start_federation(work, f"train {stopped.FEDERATED} --out run --impair delay=30ms"),
-                  "run", 3)
-        store(work, "run", f"{version}/runs/federated")
-        for site in strategies.SITES:
-            store(work, f"sites/{site}", f"{version}/sites/{site}")
 
 
 def write_searches_0_8_0(release):
