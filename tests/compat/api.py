@@ -4,7 +4,7 @@ import re
 
 MAY_GROW = {"NN_KINDS", "NN_LOSSES", "RDT_CC_MAX"}
 # Functions, structs and fields.  The changelog gives the upgrade step for each of these.
-REMOVED = {"math_0_8"}
+REMOVED = set()
 
 
 def declarations(header):

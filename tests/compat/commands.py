@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Cases of releases 0.3.0 to 0.9.0 that run the `gradwire` command and a Trainer script as a user does."""
+"""Cases of releases 0.3.0 to 0.10.0 that run the `gradwire` command and a Trainer script as a user does."""
 import hashlib
 import json
 import os
@@ -35,6 +35,7 @@ FINETUNE_0_6_0 = {name: FINETUNE_0_4_0[name] for name in ("elastic", "split")}
 FINETUNE_ARGUMENTS = {"0.3.0": FINETUNE_0_3_0, "0.4.0": FINETUNE_0_4_0, "0.5.0": FINETUNE_0_4_0,
                       "0.6.0": FINETUNE_0_6_0, "0.7.0": FINETUNE_0_6_0, "0.8.0": FINETUNE_0_6_0,
                       "0.9.0": FINETUNE_0_6_0}
+OUTPUTS = "0.10.0/outputs"
 LISTED_FLAG = r"^  (?:-\w, )?(--?[\w-]+)"
 HOST_FLAGS = ("--nodes 2 --out out --listen :7171 --address localhost --address [::1]:7000 --pool lab-1 --http :8080 "
               "--http-token-file token --grace 5 --use-all-nodes --new-ticket --skip-absent")
@@ -47,7 +48,7 @@ COMMAND_LINES = (
     "--validation-data B --fields a+b,c --system TEXT --template plain --alpha 0.5 --targets all-linear --seed 0",
     f"run {HOST_FLAGS} --max-size 300M -m --project . --include 'data/*' --exclude '*.log' --env A --env B=1",
     "join TICKET --yes --max-size 2G --wait 0 --address localhost:7171 --stay --doctor --memory 6GiB --tcp --idle "
-    "--threads 2 --data DIR",
+    "--threads 2 --data DIR --device gpu",
     "check --device cuda:1",
     "chat OUT --base --system TEXT --max-tokens 8 --memory 6GiB",
     "eval OUT DATA --answers FILE --limit 5 --max-tokens 8 --no-base --system TEXT --fields a,b --encoding cp1251 "
@@ -232,6 +233,20 @@ def pool(work, release="0.4.0"):
 
 def pool_0_5_0(work):
     return pool(work, "0.5.0")
+
+
+def written_outputs(work):
+    """The release's run wrote first.pt beside its script, so a later run ships only the user's own weights."""
+    unfinished.restore(work, OUTPUTS, work.path / "runs/first")
+    written_ns = json.loads(work.text("runs/first/written.json"))[str(work.path / "folder/first.pt")]
+    (work.path / "folder").mkdir()
+    for name in ("empty.py", "first.pt", "given.pt"):
+        (work.path / "folder" / name).touch()
+        os.utime(work.path / "folder" / name, ns=(written_ns, written_ns))
+    finish(gradwire(work, f"run --listen 127.0.0.1:{free_port()} --out runs/second folder/empty.py"))
+    shipped = work.text("runs/second/shipped.txt").split()
+    assert "first.pt" not in shipped, "the release's record of its outputs was not used"
+    return {"shipped": shipped}
 
 
 def exit_code(process):

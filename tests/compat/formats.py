@@ -64,6 +64,7 @@ ADDED_SINCE_0_1_0 = {
     "cluster": {"use_all_nodes": False},
 }
 ID_WITHOUT_PROTOCOL = "0.4.0/groups/killed"
+UNNEEDED_RELEASES = ("0.5.0", "0.6.0", "0.7.0", "0.9.0", "0.10.0")
 
 
 def contents(directory):
@@ -349,7 +350,7 @@ CASES = (
 def main():
     cases = {case.__name__: case for case in CASES}
     for name in sys.argv[2:] or cases:
-        with Workspace(SOURCE, pathlib.Path(sys.argv[1]).resolve(), ("0.5.0", "0.6.0", "0.7.0", "0.9.0")) as work:
+        with Workspace(SOURCE, pathlib.Path(sys.argv[1]).resolve(), UNNEEDED_RELEASES) as work:
             cases[name](work)
         print(f"{name}: ok", flush=True)
 

@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import sys
 
 from cases import free_address, shape
 from programs import old_binary, run_python
@@ -93,6 +94,10 @@ def elastic(work, *arguments, release="ed2dce32"):
     seen = run_python(work, os.environ["GRADWIRE_PYTHON"], "elastic_runs.py", release, address, *arguments)
     finish(coordinator)
     return seen
+
+
+def numpy_elastic(work, *arguments):
+    return run_python(work, sys.executable, "numpy_runs.py", "0.10.0", *arguments)
 
 
 def split(work, *arguments, release="ed2dce32"):

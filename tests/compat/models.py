@@ -10,6 +10,7 @@ from strategies import saved_preprocessing, trained
 
 FAST = ("fast", "fast_local")
 TABLES = ("robust_classes", "robust_targets")
+FINISHED_0_10_0 = ("fast", "bf16", "table", "images")
 # A file, and keys of `data` that contradict it or each other.
 DOUBTFUL_SETTINGS = (
     "table.csv columns.keep=dose,day columns.drop=day",
@@ -80,8 +81,8 @@ def init_settings(work):
     return seen
 
 
-def finished_models(work, *arguments):
-    return run_python(work, sys.executable, "finished_models.py", *arguments)
+def finished_models(work, *arguments, release="0.9.0"):
+    return run_python(work, sys.executable, "finished_models.py", release, *arguments)
 
 
 def estimators(work, *arguments, release="ed2dce32"):

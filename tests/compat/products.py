@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: MIT
-"""The cases of releases 0.5.0 to 0.9.0 on matrix products."""
+"""The cases of releases 0.5.0 to 0.10.0 on matrix products."""
 
 import dataclasses
+import hashlib
 import lzma
 import struct
 import sys
@@ -64,6 +65,8 @@ PRODUCTS = {
     "sum": Product((500, 600), (500, 600), "--op add"),
 }
 NARROWED = Product((1100, 600), (600, 900), "", "f8")  # Without --dtype, release 0.8.0 computed it in float32.
+ORDERED = "matmul a.npy b.npy -o ordered.npy"
+ORDERED_PARTIAL, ORDERED_FIXTURE = "ordered.npy.partial", "0.10.0/products/ordered"
 
 
 def stored_by(release):
@@ -153,6 +156,34 @@ def check_float32_default(work, release):
         np.save(work.path / name, np.load(work.path / name).astype("f8"))
     result = resume(work, release, "general", nodes=0, factor=1)
     assert result.dtype == "f4" and np.array_equal(result, expected)
+
+
+def write_ordered_inputs(work):
+    """Thirds are rounded, so the result's bits depend on the order of the sums."""
+    a, b = operand((1100, 600), 7, "f4") / np.float32(3), operand((600, 900), 11, "f4")
+    np.save(work.path / "a.npy", a)
+    np.save(work.path / "b.npy", b)
+    return a, b
+
+
+def unpack_ordered(work):
+    """Its journal depends on no kernel, and it has the digests of its inputs, so it needs no new seal."""
+    directory = work.path / ORDERED_PARTIAL
+    directory.mkdir()
+    for packed in (work.path / ORDERED_FIXTURE).iterdir():
+        (directory / packed.stem).write_bytes(lzma.decompress(packed.read_bytes()))
+    return write_ordered_inputs(work)
+
+
+def ordered_product(work):
+    """A product that began on a GPU keeps its tiles, and the CPU finishes it with the same order of sums."""
+    a, b = unpack_ordered(work)
+    recorded, _ = blocks_of(work.path / ORDERED_PARTIAL)
+    summary = work.result(f"{ORDERED} --standalone 0 --threads 1")
+    assert summary["blocks_resumed"] == recorded > 0, f"the journal has {recorded} blocks: {summary}"
+    result = np.load(work.path / "ordered.npy")
+    np.testing.assert_allclose(result[::50], a[::50].astype("f8") @ b, rtol=1e-5)
+    return {"arithmetic": summary["arithmetic"], "sha256": hashlib.sha256(result.tobytes()).hexdigest()}
 
 
 def product_status(work):

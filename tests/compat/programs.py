@@ -16,7 +16,7 @@ HEADERS = ("rdt/rdt.h", "rdt/link.h", "rdt/trace.h", "rdt/uring.h", "rdt/key.h",
            "nn/mapping.h", "nn/records.h", "nn/shares.h",
            "gradwire/gradwire.h", "gradwire/cluster.h", "gradwire/elastic.h", "gradwire/stages.h")
 # The changelog has the upgrade step for each of these.
-REMOVED = ("nn_device_open", "nn_device_free", "nn_device_name", "nn_device_gemm", "nn_device_gemm_add")
+REMOVED = ()
 KEYS = ("0.2.0/keys/random", "0.2.0/keys/passphrase")
 CC = ("cc", "-std=c17", "-O1", "-D_POSIX_C_SOURCE=200809L", "-pthread", "-Wall", "-Werror")
 
@@ -89,7 +89,7 @@ def python(work, *arguments):
 
 
 def signatures(work):
-    return run_python(work, sys.executable, "signatures.py", "matmul", "nearest")
+    return run_python(work, sys.executable, "signatures.py", "average", "matmul", "nearest")
 
 
 def diloco_state(work, *arguments, release="0.8.0"):

@@ -30,8 +30,9 @@ import searches
 import stopped
 import strategies
 import unfinished
+from record_0_10_0 import write_0_10_0
 from recording import (DEFAULT_DIRECTORY_SCRIPT, copy_run, interrupt, stop, stop_and_store, store, write, write_auto,
-                       write_checkpoints, write_frames, write_interfaces, write_json, write_partial, write_sites)
+                       write_checkpoints, write_frames, write_json, write_partial, write_sites)
 from releases import CASES, COMMITS, RELEASES
 from workspace import FIXTURES, Workspace, finish
 
@@ -748,7 +749,7 @@ def write_0_9_0(release, names):
     if names:
         return
     shutil.rmtree(FIXTURES / "0.9.0", ignore_errors=True)
-    for writer in (write_interfaces, write_runs_0_9_0, write_finished_models, write_searches_0_9_0):
+    for writer in (write_runs_0_9_0, write_finished_models, write_searches_0_9_0):
         writer(release)
     for writer in (write_hosted_runs, *WRITERS_SINCE_0_8_0):
         writer(release, "0.9.0")
@@ -772,7 +773,7 @@ def main():
         sys.exit(f"The cases of release {version} are: {' '.join(own)}")
     writers = {"0.1.0": write_0_1_0, "0.2.0": write_0_2_0, "ed2dce32": write_ed2dce32, "0.3.0": write_0_3_0,
                "0.4.0": write_0_4_0, "0.5.0": write_0_5_0, "0.6.0": write_0_6_0, "0.7.0": write_0_7_0,
-               "0.8.0": write_0_8_0, "0.9.0": write_0_9_0}
+               "0.8.0": write_0_8_0, "0.9.0": write_0_9_0, "0.10.0": write_0_10_0}
     writers[version](release, names)
     for name in names or own:
         with Workspace(release, release / "build") as work:

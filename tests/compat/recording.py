@@ -106,7 +106,7 @@ def write_auto(release, version):
     shutil.rmtree(FIXTURES / run, ignore_errors=True)
     with Workspace(release, release / "build") as work:
         source = strategies.arguments(f"{strategies.ADAPTIVE['auto_adam'][0]} epochs=5")
-        if version == "0.9.0":
+        if version in ("0.9.0", "0.10.0"):
             source += f" {strategies.write_repeated_samples(work)} --set train.epochs=1 --set train.batch=8"
         # Each layer enlarges the image, which makes a step slow and keeps the checkpoint small.
         kernel = 17 if version == "0.8.0" else 9

@@ -6,6 +6,7 @@ import cases
 import commands
 import groups
 import inference
+import keys
 import models
 import nodes
 import products
@@ -14,12 +15,13 @@ import results
 import searches
 import stopped
 import strategies
+import studies
 import transport
 
 # A build's --version does not identify it: ed2dce32 also calls itself 0.2.0.
 COMMITS = {"0.1.0": "f82644b", "0.2.0": "53bdc87", "ed2dce32": "ed2dce32", "0.3.0": "7cae5d31", "0.4.0": "e34cfd2c",
            "0.5.0": "7691cd78", "0.6.0": "e61a3fe1", "0.7.0": "0f4c96cb", "0.8.0": "fecc25f8",
-           "0.9.0": "2381279d"}
+           "0.9.0": "2381279d", "0.10.0": "d09cd0386"}
 
 
 def repeated(release, **earlier_cases):
@@ -82,8 +84,6 @@ RELEASES = {
                         held_out=partial(results.held_out, names=("elastic",)), estimators=models.estimators,
                         trainer=commands.trainer, elastic=groups.elastic, split=groups.split)),
     "0.9.0": (stopped.stopped_runs_0_9_0, models.finished_models, searches.unfinished_searches_0_9_0,
-              programs.headers, programs.libraries, programs.blocking_rdt, programs.signatures, commands.flags,
-              products.matrix_service, transport.wire, transport.released_peer,
               *repeated("0.9.0", unfinished_products=products.unfinished_products, node_cache=nodes.cache_of_service,
                         resume_auto=strategies.resume_auto, federated_sites=stopped.federated_sites,
                         frames=stopped.frames, pool_machines=nodes.pool_machines, diloco_state=programs.diloco_state,
@@ -93,6 +93,13 @@ RELEASES = {
                         finetune_split=partial(results.resumed, name="split"),
                         held_out=partial(results.held_out, names=("elastic",)), estimators=models.estimators,
                         trainer=commands.trainer, elastic=groups.elastic, split=groups.split)),
+    "0.10.0": (stopped.stopped_runs_0_10_0, stopped.site_sketches, keys.tunnel_key, keys.kept_tickets,
+               groups.numpy_elastic, products.ordered_product, studies.stopped_study, commands.written_outputs,
+               programs.headers, programs.libraries, programs.blocking_rdt, programs.signatures, commands.flags,
+               products.matrix_service, transport.wire, transport.released_peer,
+               *repeated("0.10.0", finished_models=models.finished_models, frames=stopped.frames,
+                         resume_auto=strategies.resume_auto, federated_sites=stopped.federated_sites,
+                         estimators=models.estimators, elastic=groups.elastic, split=groups.split)),
 }
 CASES = {case.__name__: case for release in RELEASES.values() for case in release}
 

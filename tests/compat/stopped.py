@@ -12,7 +12,7 @@ import programs
 import unfinished
 from cases import free_address, json_lines
 from strategies import SITES, arguments
-from workspace import finish
+from workspace import TIMEOUT_S, finish
 
 SECRET = "state/gradwire/launcher.key"
 KEY = "0.2.0/keys/random"
@@ -37,6 +37,10 @@ RUNS_0_9_0 = {
     "local": "0.9.0/configs/local.json",
     "table": "0.9.0/configs/table.json",
     "images": "0.9.0/configs/images.json",
+}
+RUNS_0_10_0 = {name: source for name, source in RUNS_0_9_0.items() if name != "fast_0_8"} | {
+    "local_momentum": arguments("plain epochs=8 strategy=local workers=2 sync_every=2 optimizer.name=momentum"),
+    "servers": arguments("plain epochs=4 strategy=ssp workers=4 batch=8 optimizer.name=momentum optimizer.lr=0.005"),
 }
 CONTINUED = "continued_fast"  # Release 0.9.0 resumed 0.8.0/runs/fast, and stopped it again.
 # Of the runs whose node was started by hand.
@@ -83,7 +87,7 @@ def resume_stored(work, name, release="0.8.0"):
     for process in start_run(work, name, f"resume {name} {'' if name in KEY_OPTIONS else '--standalone 0'}"):
         finish(process)
     seen = completed(work, name, stored_log)
-    if name != "switched_to_auto":
+    if name not in ("switched_to_auto", "servers"):  # Their steps depend on timing.
         assert_like_uninterrupted(work, name)
     return seen
 
@@ -105,6 +109,12 @@ def stopped_runs_0_9_0(work):
     """The runs whose node was started by hand have stored which key they use."""
     unfinished.restore(work, "0.9.0/secret", work.path / "state")
     return {name: resume_stored(work, name, "0.9.0") for name in (*RUNS_0_9_0, CONTINUED)}
+
+
+def stopped_runs_0_10_0(work):
+    """In format 4, the workers of `local` keep their momentum and adapt their rate."""
+    unfinished.restore(work, "0.10.0/secret", work.path / "state")
+    return {name: resume_stored(work, name, "0.10.0") for name in RUNS_0_10_0}
 
 
 def stopped_workbook(work):
@@ -146,8 +156,9 @@ def site_table(site):
     return f"0.2.0/tables/{site}.csv"
 
 
-def start_site(work, site, address, options):
-    options += f" --join {address} --token-file {KEY} --threads 1 --offer trial={site_table(site)} --require-secure 3"
+def start_site(work, site, address, options, table=None):
+    offer = f"trial={table or site_table(site)}"
+    options += f" --join {address} --token-file {KEY} --threads 1 --offer {offer} --require-secure 3"
     variables = {"XDG_STATE_HOME": str(work.path / "sites" / site)}
     return work.start(work.build / "bin/gradwire-node", *options.split(), env=work.environment | variables)
 
@@ -163,10 +174,12 @@ def start_federation(work, command, name_prefix=""):
 
 
 def restore_site(work, site, release):
-    """The release named the record of a site's group after the absolute path of its table."""
+    """The release named the records of a site's group and rows after the absolute path of its table."""
     unfinished.restore(work, f"{release}/sites/{site}", work.path / "sites" / site)
     (record,) = work.path.glob(f"sites/{site}/gradwire/group-*")
     digest = hashlib.blake2b(b"gradwire digest\0" + os.fsencode(work.path / site_table(site)), digest_size=32)
+    for sketches in record.parent.glob("rows-*"):
+        sketches.rename(record.with_name(f"rows-{digest.hexdigest()[:32]}"))
     return record.rename(record.with_name(f"group-{digest.hexdigest()[:32]}"))
 
 
@@ -182,6 +195,21 @@ def federated_sites(work, release="0.8.0"):
         "groups": work.text("run/groups.txt"),
         "records": [record.read_text() for record in records],
     }
+
+
+def site_sketches(work):
+    """A site declines a copy of its table that lacks one row.  Only the stored sketch can show it those rows."""
+    site, address = SITES[0], free_address()
+    restore_site(work, site, "0.10.0")
+    lines = work.text(site_table(site)).splitlines(keepends=True)
+    (work.path / "copy.csv").write_text("".join(lines[:-1]))
+    work.coordinator(f"train {FEDERATED} --out run --listen {address} --token-file {work.private(KEY)}")
+    for other in SITES[1:]:  # With these, the run ends even if the site takes part.
+        start_site(work, other, address, f"--name {other} --approve any")
+    node = start_site(work, site, address, f"--name {site} --approve any", "copy.csv")
+    log = node.communicate(timeout=TIMEOUT_S)[1]
+    assert "only a few rows have changed" in log, log
+    return {"exit_code": node.returncode}
 
 
 # ---------- data frames ----------

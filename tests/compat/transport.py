@@ -10,7 +10,7 @@ from subprocess import Popen
 import programs
 from workspace import Workspace, finish
 
-SOURCE = "0.9.0/librdt.tar.xz"
+SOURCE = "0.10.0/librdt.tar.xz"
 LINKS = ("delay=0ms", "delay=2ms,loss=3%")
 TRACES = {
     "recorded.csv": "time_s,rate_mbit,delay_ms,loss_percent\n0,20,15,0\n0.5,0,15,0\n0.7,8,40,1.5\n1.2,4,20,0\n",

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Stores what a `gradwire` command of releases 0.3.0 to 0.9.0 left, and restores it in a different directory.
+"""Stores what a `gradwire` command of releases 0.3.0 to 0.10.0 left, and restores it in a different directory.
 
 A run records absolute paths and its port, and git stores no permissions, empty directories or absolute links.  This
 module knows those releases' formats only, so it does not change when the product does.

@@ -31,6 +31,7 @@ class Variant(NamedTuple):
     stop: int  # the step after which the release was stopped
     is_bare: bool = False  # without batch norm, a frozen layer, a scheduler and a scaler
     has_costs: bool = False
+    loss: dict | None = None  # options of the loss with which it is no mean over the samples
 
 
 # An epoch has batches of 16, 16 and 12 samples.
@@ -45,6 +46,10 @@ VARIANTS = {
 if RELEASE.name not in ("ed2dce32", "0.3.0"):
     VARIANTS["costs"] = Variant({"mode": "sync", "seed": 7}, (1, 2, 1), 5, has_costs=True)
     VARIANTS["costs_auto"] = Variant({}, (3,), 4, is_bare=True, has_costs=True)
+if RELEASE.name == "0.10.0":
+    # Earlier releases weighted these micro-batches by their samples, and stored the same format number.
+    VARIANTS["summed"] = Variant({"mode": "sync"}, (3,), 4, is_bare=True, loss={"reduction": "sum"})
+    VARIANTS["class_weights"] = Variant({}, (3,), 4, is_bare=True, loss={"weight": torch.tensor([1.0, 4.0, 0.25])})
 
 
 def parts(variant):
@@ -65,19 +70,22 @@ def train(variant, directory, stop=None, join=None):
     model, optimizer, extras = parts(variant)
     data = TensorDataset(values(20, SAMPLES, 4), torch.arange(SAMPLES) % 3, torch.arange(SAMPLES))
     costs = {"costs": 1 + torch.arange(SAMPLES) % 7} if variant.has_costs else {}
-    samples = []
+    samples, steps = [], []
     with contextlib.suppress(Stopped), Elastic(model, optimizer, **extras, **variant.options, checkpoint=directory,
                                                progress=False, join=join) as run:
         for epochs in variant.passes:
             samples.append([])
             for x, y, numbers in run.batches(data, batch=BATCH, micro_batch=MICRO_BATCH, epochs=epochs, **costs):
                 # The noise pins each micro-batch's seed.  Dropout would not do: its masks depend on PyTorch's build.
-                loss = nn.functional.cross_entropy(model(x + torch.rand(x.shape) / 8), y)
+                loss = nn.functional.cross_entropy(model(x + torch.rand(x.shape) / 8), y, **variant.loss or {})
+                steps.append(run.steps)
                 (extras["scaler"].scale(loss) if extras else loss).backward()
                 run.step(loss)
                 samples[-1].append(",".join(map(str, numbers.tolist())))
                 if run.steps == stop:
                     signal.raise_signal(signal.SIGTERM)
+    if variant.loss:  # Elastic may try it on further micro-batches, which a release is free to choose.
+        return {"first_step": steps[0], "steps": run.steps}
     return {"micro_batches": [" ".join(each) for each in samples], "steps": run.steps, "mode": run.mode,
             "is_main": run.is_main}
 

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
-"""usage: finished_models.py [save]
+"""usage: finished_models.py RELEASE [save]
 
-Predicts with the models of release 0.9.0: from their run directories, from `Model.save` and from pickles.
+Predicts with the models of a release: from their run directories, from `Model.save` and from pickles.
 `save` writes the last two, and the release's predictions.  A later release may round them differently.
 """
 
@@ -13,7 +13,7 @@ import sys
 import gradwire
 import numpy as np
 
-FOLDER = pathlib.Path("0.9.0/models")
+FOLDER = pathlib.Path(sys.argv[1], "models")
 SAMPLES = {
     "fast": "data/test-u8.npy",
     "bf16": "data/test-u8.npy",
@@ -21,6 +21,7 @@ SAMPLES = {
     "table": "ed2dce32/tables/other.csv",
     "images": "ed2dce32/images/dim",
 }
+NAMES = [name for name in SAMPLES if name != "fast_0_8" or sys.argv[1] == "0.9.0"]
 
 
 def outputs(model, name):
@@ -43,7 +44,7 @@ def observe(name):
     return list(released.shape)
 
 
-if sys.argv[1:] == ["save"]:
-    for name in SAMPLES:
+if sys.argv[2:] == ["save"]:
+    for name in NAMES:
         save(name)
-print(json.dumps({name: observe(name) for name in SAMPLES}))
+print(json.dumps({name: observe(name) for name in NAMES}))

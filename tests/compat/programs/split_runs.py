@@ -34,12 +34,25 @@ def sequential():
     return model, {"loss": nn.functional.mse_loss}, TensorDataset(values(20, SAMPLES, 4), values(21, SAMPLES, 2))
 
 
+def masked_mean(outputs, targets):
+    mask = (targets > -0.25).float()
+    return ((outputs - targets).square() * mask).sum() / mask.sum()
+
+
+def masked():
+    """Releases before 0.10.0 weighted its micro-batches by their samples, and stored the same format number."""
+    model = initialized(nn.Sequential(nn.Linear(4, 6), nn.Tanh(), nn.Linear(6, 6), nn.Tanh(), nn.Linear(6, 4)))
+    return model, {"loss": masked_mean}, TensorDataset(values(20, SAMPLES, 4), values(21, SAMPLES, 4))
+
+
 def lora():
     windows = (values(22, SAMPLES, 7) * 1024).long() % VOCABULARY
     return SAVED / "gpt2", {"lora": LoraConfig(r=2, target_modules=["c_attn", "c_fc"])}, windows
 
 
 MODELS = {"sequential": (sequential, "model.safetensors"), "lora": (lora, "adapter_model.safetensors")}
+if RELEASE.name == "0.10.0":
+    MODELS["masked"] = (masked, "model.safetensors")
 
 
 def train(name, checkpoint, out, stop):
