@@ -21,6 +21,8 @@ CHANGED_DEFAULTS = {"Elastic.__init__.mode": "=None", "Model.__init__.math": "=N
                     "Split.train.micro_batch": "=None"}
 # Its parameter servers had a rule that no longer exists. The case checks the refusal instead.
 DROPPED = {"replay.switch"}
+# These need no PyTorch, and would spend most of their time on starting the `gradwire` command.
+MANY_STARTS = {"flags", "tickets_0_9_0"}
 
 
 def changed_default(where, new):
@@ -62,13 +64,21 @@ def differences(where, old, new):
             yield f"{where}: got {new!r}, the release gave {old!r}"
 
 
-def python_starts():
-    """Under tests/python/together.py, the cases' Python programs are forked with the libraries that it has imported."""
-    if "torch" not in sys.modules:
-        return contextlib.nullcontext()
+@contextlib.contextmanager
+def python_starts(name):
+    """Under tests/python/together.py, the cases' Python programs are forked with the libraries that it has imported.
+
+    So are those of MANY_STARTS, with this interpreter.
+    """
+    if "torch" not in sys.modules and name not in MANY_STARTS:
+        yield
+        return
+    from unittest import mock
+
     from forked_python import forking
 
-    return forking()
+    with forking(), mock.patch.dict(os.environ, GRADWIRE_PYTHON=sys.executable):
+        yield
 
 
 def main():
@@ -79,7 +89,8 @@ def main():
     for name in sys.argv[2:] or CASES:
         expected = json.loads((FIXTURES / f"expected/{name}.json").read_text())
         assert expected, f"nothing was recorded for {name}"
-        with Workspace(source, pathlib.Path(sys.argv[1]).resolve(), unneeded_releases(name)) as work, python_starts():
+        build = pathlib.Path(sys.argv[1]).resolve()
+        with Workspace(source, build, unneeded_releases(name)) as work, python_starts(name):
             found = list(differences(name, expected, CASES[name](work)))
         print("\n".join(found) or f"{name}: ok", flush=True)
         failed |= bool(found)

@@ -21,7 +21,7 @@ OBJECT_IDS = "0.8.0/data/object-ids.npy.xz"
 SAME_VECTORS = {"named.csv": "a.npy", "shards": "b.npy", "objects.npz": "b.npy"}
 SAME_VECTORS |= {"suspect.parquet": "suspect.npy", "numbered.csv": "numbered.npy"}
 SUSPECT_TABLE = "0.8.0/data/suspect.parquet"
-ROWS_AT_ONCE = 500
+ROWS_AT_ONCE = 16
 SEARCHES = {
     "top": "a.npy b.npy --top 2 --metric dot",
     "top_of_one": "b.npy --top 1 --metric euclidean --check",
