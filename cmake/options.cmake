@@ -6,8 +6,6 @@
 
 option(GRADWIRE_TESTS "Build the tests" ${PROJECT_IS_TOP_LEVEL})
 option(GRADWIRE_WERROR "Warnings are errors (dev presets and CI, not a user's build)" OFF)
-option(GRADWIRE_TESTS_WERROR
-  "Compile the Check programs' own sources as the dev preset does: -O1, warnings are errors" OFF)
 set(GRADWIRE_SANITIZE "" CACHE STRING "address,undefined | thread | empty")
 option(GRADWIRE_FUZZ "Build the libFuzzer targets (needs clang)" OFF)
 option(GRADWIRE_CORE "Leave out the features that need image, ZIP, XML, HTTP or curses libraries" OFF)

@@ -1,14 +1,10 @@
 # SPDX-License-Identifier: MIT
 #
-# The native files of the wheel.  A wheel holds no symbolic links, so the libraries get their
-# unversioned names.
-add_custom_target(wheel_contents)
-add_dependencies(wheel_contents coordinator node gradwire gradwire_compute gradwire_files rdt_shared)
-
-install(TARGETS coordinator node RUNTIME DESTINATION gradwire/bin COMPONENT python)
-install(FILES $<TARGET_FILE:gradwire> DESTINATION gradwire/lib RENAME libgradwire.so COMPONENT python)
-install(TARGETS gradwire_compute gradwire_files LIBRARY DESTINATION gradwire/lib COMPONENT python)
-install(FILES $<TARGET_FILE:rdt_shared> DESTINATION gradwire/lib RENAME librdt.so COMPONENT python)
+# What pip puts into the wheel besides the Python files.  native/CMakeLists.txt lists the native ones.
+if(GRADWIRE_BUILT)
+  add_custom_target(wheel_contents)
+  install(SCRIPT ${GRADWIRE_BUILT}/python/native/cmake_install.cmake COMPONENT python)
+endif()
 
 # These go to the environment's share/.
 set(share ${SKBUILD_DATA_DIR}/share)

@@ -23,6 +23,10 @@ halves=$((2 * jobs))
 # shellcheck disable=SC2034
 test_env=$PWD/build/env
 
+# ccache keeps its objects in the home folder.  With relative paths, all clones share them.
+export CCACHE_BASEDIR=$PWD CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
+! command -v ccache >/dev/null || export CMAKE_C_COMPILER_LAUNCHER=ccache
+
 say() { printf '== %s\n' "$*" >&2; }
 
 die() {
@@ -160,8 +164,21 @@ build() {
     cmake --build --preset "$preset" -j "$jobs" --target ${goal:-all}
 }
 
+# build_programs TARGET...: builds them in build/, which needs no package of the tests.  It leaves
+# the tests on if they are, because a switch would link every test program again.
+build_programs() {
+    local tests=OFF
+    ! grep -qsx GRADWIRE_TESTS:BOOL=ON build/CMakeCache.txt || tests=ON
+    goal=$* build release -DGRADWIRE_TESTS=$tests
+}
+
 build_dir() {
     if [ "$1" = release ]; then echo build; else echo "build/$1"; fi
+}
+
+# part_of I/N: filters a list to every Nth line, from the Ith on.
+part_of() {
+    sed -n "${1/\//\~}p"
 }
 
 # sources: every C file of the tree, one a line.

@@ -30,3 +30,16 @@ target_compile_definitions(compute_matrices PRIVATE _GNU_SOURCE)
 target_link_libraries(compute_matrices PRIVATE blocks gradwire_options)
 set_target_properties(compute_matrices PROPERTIES POSITION_INDEPENDENT_CODE ON C_VISIBILITY_PRESET hidden)
 target_sources(gradwire_compute PRIVATE $<TARGET_OBJECTS:compute_matrices>)
+
+# The native files of the wheel.  A wheel holds no symbolic links, so the libraries get their
+# unversioned names.
+if(TARGET rdt_shared)
+  add_custom_target(wheel_contents)
+  add_dependencies(wheel_contents coordinator node gradwire gradwire_compute gradwire_files rdt_shared)
+
+  set(wheel_only COMPONENT python EXCLUDE_FROM_ALL)
+  install(TARGETS coordinator node RUNTIME DESTINATION gradwire/bin ${wheel_only})
+  install(FILES $<TARGET_FILE:gradwire> DESTINATION gradwire/lib RENAME libgradwire.so ${wheel_only})
+  install(TARGETS gradwire_compute gradwire_files LIBRARY DESTINATION gradwire/lib ${wheel_only})
+  install(FILES $<TARGET_FILE:rdt_shared> DESTINATION gradwire/lib RENAME librdt.so ${wheel_only})
+endif()
