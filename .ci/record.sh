@@ -1,80 +1,76 @@
 # shellcheck shell=bash
 # SPDX-License-Identifier: MIT
 #
-# The last pass of each stage of .ci/full.  Source .ci/stages.sh first.
+# The last result of each piece of .ci/full.  A piece is named STAGE or STAGE/PART.  The filters
+# here read one name on each line.
 
-# shellcheck source=.ci/paths.sh
-source .ci/paths.sh
-
-# A line for each stage: its name, the hash of its inputs, the commit, the date and the seconds.
-# The last three are only shown, and `-` stands for an unknown one.
+# A line for each piece: its name, `passed` or `failed`, the commit, the time in UTC and the seconds.
 record=.ci/passed
+# A piece that takes longer must be divided.  This does not fail it, because machines differ.
+piece_limit_s=600
 
-# hash_inputs STAGE: prints a hash of its function and of the contents of its paths.  Prints nothing
-# if those have uncommitted changes, or outside a repository.
-hash_inputs() {
-    local paths changes files
+# clean_commit: prints the commit of the tree, or nothing if more than the record differs from it.
+clean_commit() {
     [ -e .git ] || return 0
-    mapfile -t paths < <(paths_of "$1")
-    paths+=(":!$record")
-    changes=$(git status --porcelain --untracked-files=normal -- CMakeLists.txt "${paths[@]}") || return
-    [ -z "$changes" ] || return 0
-    files=$(git -c core.quotePath=true ls-files --stage --error-unmatch -- "${paths[@]}") ||
-        die "the stage $1 lists a path that does not exist; correct .ci/paths.sh"
-    {
-        declare -f "stage_$1"
-        sed '/^project(/s/VERSION [0-9.]*//' CMakeLists.txt
-        echo "$files"
-    } | sha256sum | cut -c1-32
+    [ -n "$(git status --porcelain --untracked-files=normal -- . ":!$record")" ] ||
+        git rev-parse --short=10 HEAD
 }
 
-# has_passed STAGE HASH
-has_passed() {
-    [ -n "$2" ] && grep -qs "^$1 $2 " $record
+# record_results COMMIT: replaces the lines of the pieces that standard input lists as
+# "PIECE RESULT SECONDS".
+record_results() {
+    local lines
+    lines=$(awk -v commit="$1" -v time="$(date -u +%FT%R)" '{ printf "%s %s %s %s %d\n", $1, $2, commit, time, $3 }' |
+        cat - $record | LC_ALL=C sort --stable --unique --key=1,1)
+    [ -z "$lines" ] || echo "$lines" >$record
 }
 
-# replace_line STAGE [LINE]
-replace_line() {
-    local others
-    others=$(grep -sv "^$1 " $record) || true
-    printf '%s\n' "$others" "${2:-}" | sed '/^$/d' | LC_ALL=C sort >$record.new
-    mv $record.new $record
+# with_results: gives each piece its line of the record, or the result `new`.
+with_results() {
+    awk 'FILENAME != "-" { line[$1] = $0; next } { print ($1 in line) ? line[$1] : $1 " new" }' $record -
 }
 
-# run_and_record STAGE: as with run_stage, do not call this in a condition.
-# shellcheck disable=SC2154 # failed_stages
-run_and_record() {
-    local inputs start=$SECONDS failures_before=${#failed_stages[@]}
-    inputs=$(hash_inputs "$1")
-    run_stage "$1"
-    if [ ${#failed_stages[@]} -gt "$failures_before" ]; then
-        ! has_passed "$1" "$inputs" || replace_line "$1"
-    elif [ -n "$inputs" ] && [ "$inputs" = "$(hash_inputs "$1")" ]; then
-        replace_line "$1" "$1 $inputs $(git rev-parse --short=8 HEAD) $(date -u +%F) $((SECONDS - start))"
-        say "$1 is recorded in $record; commit that file to keep the pass"
-    else
-        say "$1 passed, but is not recorded: its paths were not committed, or changed meanwhile (see git status)"
-    fi
+# in_due_order: first the pieces that failed, then the new ones, then those whose pass is oldest.
+# That is also the order of the three results in the alphabet.
+in_due_order() {
+    with_results | LC_ALL=C sort --stable --key=2,2 --key=4,4
 }
 
-# show_record PART STAGE...: also sets pending_count to the number of those that have to run.
+# commits_from COMMIT: it and its descendants up to HEAD, with the short names of the record.
+commits_from() {
+    git log --format=%H --ancestry-path "$1..HEAD" | cat - <(git rev-parse "$1^{commit}") | cut -c1-10
+}
+
+# without_valid_pass FEATURE_COMMIT: filters lines of with_results to the pieces that a release must
+# still run.  The commits after that one are fixes, which repeat only the gate.
+without_valid_pass() {
+    local last_change
+    last_change=$(git log -1 --format=%H -- . ":!$record")
+    awk 'part == "any" { counts[$1] = 1; next }
+         part == "gate" { counts_for_gate[$1] = 1; next }
+         $2 != "passed" || !(substr($3, 1, 10) in counts) || ($1 == "gate" && !(substr($3, 1, 10) in counts_for_gate))' \
+        part=any <(commits_from "$1") part=gate <(commits_from "$last_change") part=pieces -
+}
+
+# show_record FEATURE_COMMIT: a line for each stage, and for each piece that failed or took too long.
 show_record() {
-    local stage line inputs commit date seconds
-    pending_count=0
-    for stage in "${@:2}"; do
-        inputs=
-        if line=$(grep -s "^$stage " $record); then
-            inputs=$(hash_inputs "$stage")
-            read -r _ _ commit date seconds <<<"$line"
-            line="passed at $commit"
-            [ "$date" = - ] || line+=" on $date"
-            [ "$seconds" = - ] || line+=" in $seconds s"
-            has_passed "$stage" "$inputs" || line+=", but its paths have changed"
-        else
-            line='has not passed'
-        fi
-        has_passed "$stage" "$inputs" || pending_count=$((pending_count + 1))
-        printf '  %-15s %s\n' "$stage" "$line"
-    done
-    echo "$1: $(($# - 1 - pending_count)) of $(($# - 1)) stages have passed on this tree"
+    local lines
+    lines=$(with_results)
+    awk -v limit=$piece_limit_s -v commit="$(git rev-parse --short=10 "$1")" '
+        part == "pending" { pending[$1] = 1; next }
+        { stage = $1; sub("/.*", "", stage)
+          if (!(stage in count)) stages[++stage_count] = stage
+          count[stage]++; all++
+          if (!($1 in pending)) { valid[stage]++; all_valid++ }
+          if ($2 == "new") new[stage]++
+          if ($2 == "passed" && (!oldest[stage] || $4 < oldest[stage])) oldest[stage] = $4
+          if ($2 == "failed") remarks = remarks sprintf("%s failed at %s\n", $1, $3)
+          if ($5 > limit) remarks = remarks sprintf("%s took %d s; divide it into pieces of at most %d\n", $1, $5, limit) }
+        END { print "stage           pieces  count  never run  oldest pass"
+              for (i = 1; i <= stage_count; i++) {
+                  stage = stages[i]
+                  printf "%-15s %6d %6d %10d  %s\n", stage, count[stage], valid[stage], new[stage], substr(oldest[stage] ? oldest[stage] : "-", 1, 10)
+              }
+              printf "%s%d of %d pieces have passed since the feature commit %s\n", remarks, all_valid, all, commit }' \
+        part=pending <(without_valid_pass "$1" <<<"$lines") part=pieces - <<<"$lines"
 }

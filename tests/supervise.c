@@ -6,8 +6,9 @@
  * Runs one test, kills every process that it leaves, and exits with its status.  The test sees only
  * the variables that are listed below, and an empty HOME that is removed afterwards.  With --child,
  * the test was forked before this program replaced its parent, and keeps the environment that it
- * has.  If GRADWIRE_TEST_TIMES names a file, the test's CPU seconds, its elapsed seconds and NAME
- * are appended to it as one line.
+ * has.  If GRADWIRE_TEST_TIMES names a file, the test's CPU seconds, its elapsed seconds, NAME and
+ * the exit status are appended to it as one line, unless a signal has interrupted this program.
+ * From the Unix time in GRADWIRE_TEST_DEADLINE on, no COMMAND is started.
  *
  * DESIGN: this is a subreaper, so it inherits the test's orphans, even from other sessions.  They
  * therefore stay in the process tree that ctest kills at a timeout, and their CPU time is counted.
@@ -31,7 +32,7 @@
 #include <unistd.h>
 
 /* The exit codes are those of a shell. */
-enum { EXIT_USAGE = 2, EXIT_NOT_STARTED = 127, EXIT_SIGNAL_BASE = 128 };
+enum { EXIT_USAGE = 2, EXIT_TOO_LATE = 75, EXIT_NOT_STARTED = 127, EXIT_SIGNAL_BASE = 128 };
 
 enum { OPEN_FOLDERS_MAX = 16 };
 
@@ -149,7 +150,7 @@ static pid_t start_test(char **command, const char *home, const sigset_t *signal
 }
 
 /* Returns the test's wait status.  Until then it reaps orphans and forwards the blocked signals. */
-static int wait_for_test(pid_t test, const sigset_t *blocked)
+static int wait_for_test(pid_t test, const sigset_t *blocked, bool *is_interrupted)
 {
     for (;;) {
         siginfo_t info;
@@ -160,8 +161,11 @@ static int wait_for_test(pid_t test, const sigset_t *blocked)
             if (ended == test)
                 return status;
         const int number = sigwaitinfo(blocked, &info);
+        if (number <= 0 || number == SIGCHLD)
+            continue;
+        *is_interrupted = true;
         /* A signal from the terminal has reached the test too. */
-        if (number > 0 && number != SIGCHLD && info.si_code != SI_KERNEL)
+        if (info.si_code != SI_KERNEL)
             kill(test, number);
     }
 }
@@ -206,7 +210,7 @@ static double seconds_of(struct timeval time)
     return (double)time.tv_sec + (double)time.tv_usec / 1e6;
 }
 
-static void record_times(const char *path, const char *name, double elapsed_s)
+static void record_times(const char *path, const char *name, double elapsed_s, int exit_code)
 {
     FILE *file = fopen(path, "a");
     struct rusage usage;
@@ -217,8 +221,15 @@ static void record_times(const char *path, const char *name, double elapsed_s)
     }
     getrusage(RUSAGE_CHILDREN, &usage);
     const double cpu_s = seconds_of(usage.ru_utime) + seconds_of(usage.ru_stime);
-    fprintf(file, "%.2f %.2f %s\n", cpu_s, elapsed_s, name);
+    fprintf(file, "%.2f %.2f %s %d\n", cpu_s, elapsed_s, name, exit_code);
     fclose(file);
+}
+
+static bool is_past_deadline(void)
+{
+    const char *deadline = getenv("GRADWIRE_TEST_DEADLINE");
+
+    return deadline && *deadline && time(NULL) >= strtoll(deadline, NULL, 10);
 }
 
 int main(int argc, char **argv)
@@ -226,12 +237,17 @@ int main(int argc, char **argv)
     const bool is_forked = argc > 2 && strcmp(argv[2], "--child") == 0;
     const char *times_path = getenv("GRADWIRE_TEST_TIMES");
     const double start_s = now_s();
+    bool is_interrupted = false;
     sigset_t blocked, original;
     char home[PATH_MAX];
 
     if (argc < 3 || (is_forked && (argc != 4 || !is_own_child(parse_pid(argv[3]))))) {
         fputs("usage: supervise NAME COMMAND... | supervise NAME --child PID\n", stderr);
         return EXIT_USAGE;
+    }
+    if (!is_forked && is_past_deadline()) {
+        puts("supervise: not started after the deadline"); /* cmake/tests.cmake expects this text */
+        return EXIT_TOO_LATE;
     }
     sigemptyset(&blocked);
     sigaddset(&blocked, SIGCHLD);
@@ -245,17 +261,18 @@ int main(int argc, char **argv)
         make_home(home);
 
     const pid_t test = is_forked ? parse_pid(argv[3]) : start_test(argv + 2, home, &original);
-    const int status = wait_for_test(test, &blocked);
+    const int status = wait_for_test(test, &blocked, &is_interrupted);
+    const int exit_code =
+        WIFEXITED(status) ? WEXITSTATUS(status) : EXIT_SIGNAL_BASE + WTERMSIG(status);
 
     while (kill_children())
         continue;
     if (!is_forked)
         remove_home(home);
-    if (times_path)
-        record_times(times_path, argv[1], now_s() - start_s);
-    if (WIFEXITED(status))
-        return WEXITSTATUS(status);
-    fprintf(stderr, "supervise: %s ended with a signal: %s\n", argv[1],
-            strsignal(WTERMSIG(status)));
-    return EXIT_SIGNAL_BASE + WTERMSIG(status);
+    if (times_path && !is_interrupted)
+        record_times(times_path, argv[1], now_s() - start_s, exit_code);
+    if (WIFSIGNALED(status))
+        fprintf(stderr, "supervise: %s ended with a signal: %s\n", argv[1],
+                strsignal(WTERMSIG(status)));
+    return exit_code;
 }

@@ -7,7 +7,8 @@ Defines which labels each pass selects, and prints one item a line for a configu
   targets  the C test programs that they run
   kinds    which of these they include: c (a C test program), check (a script that only reads files),
            and script (one that runs the programs or loads the libraries)
-With a FOLDER, only the tests that concern it are selected.
+With a FOLDER, only the tests that concern it are selected.  If GRADWIRE_ONLY lists names of tests,
+only those are, and the selection may be empty.
 """
 
 import json
@@ -19,42 +20,47 @@ from pathlib import Path
 from typing import NamedTuple
 
 ROOT = Path(__file__).resolve().parents[1]
+ONLY = os.environ.get("GRADWIRE_ONLY", "").split()
 
 
 class Selection(NamedTuple):
-    """A test needs one label of each group in `required`, and none of `excluded`. A `|` separates labels."""
+    """A test needs a label of each group in `required`. It is left out if it has one of each group in `excluded`.
+
+    A `|` separates the labels of a group.
+    """
 
     required: tuple[str, ...] = ()
-    excluded: str = ""
+    excluded: tuple[str, ...] = ()
 
     def options(self) -> list[str]:
         options = [word for group in self.required for word in ("-L", f"^({group})$")]
-        return [*options, "-LE", f"^({self.excluded})$"] if self.excluded else options
+        options += [word for group in self.excluded for word in ("-LE", f"^({group})$")]
+        return [*options, "-R", f"^({'|'.join(ONLY)})$"] if ONLY else options
 
 
 SHARED_IMPORTS = "imports_torch|imports_transformers"
 OWN_PASS = "pytorch|installed|long|serial|integration"
+NOT_SANITIZED = "slow|checks|pytorch|integration"
 SELECTIONS = {
-    "core": Selection(("core",), excluded=OWN_PASS),
-    "release": Selection(excluded=f"unit|{OWN_PASS}"),
-    # The gate, whose passes share no test
-    "core-without-unit": Selection(("core",), excluded=f"unit|{OWN_PASS}"),
-    "asan-unit": Selection(("unit",)),
-    "release-without-core": Selection(excluded=f"core|unit|{OWN_PASS}"),
+    # The gate
+    "core": Selection(("core",), excluded=(OWN_PASS,)),
+    "asan-rdt": Selection(("unit", "rdt/")),
+    "release": Selection(excluded=(f"core|{OWN_PASS}",)),
     "finetune": Selection(("finetune",)),
-    "pytorch": Selection(("pytorch",), excluded=SHARED_IMPORTS),
+    "pytorch": Selection(("pytorch",), excluded=(SHARED_IMPORTS,)),
     "pytorch-shared": Selection(("pytorch", SHARED_IMPORTS)),
-    # What the gate does not run on the optimized build
-    "long": Selection(("long|unit",), excluded="serial|integration"),
+    # The other tests of the optimized build
+    "long": Selection(("long",), excluded=("serial|integration",)),
     "realtime": Selection(("serial",)),
-    "integration": Selection(("integration",)),
+    "integration": Selection(("integration",), excluded=(SHARED_IMPORTS,)),
+    "integration-shared": Selection(("integration", SHARED_IMPORTS)),
     # Other builds and libraries
-    "asan": Selection(excluded="unit|slow|checks|pytorch|integration"),
+    "asan": Selection(excluded=(f"unit|{NOT_SANITIZED}", f"rdt/|{NOT_SANITIZED}")),
     "tsan": Selection(("threads",)),
-    "versions": Selection(("pytorch|versions", SHARED_IMPORTS), excluded="compat"),
+    "versions": Selection(("pytorch|versions|finetune", f"finetune|{SHARED_IMPORTS}"), excluded=("compat",)),
     "ciphers": Selection(("ciphers",)),
     "portability": Selection(("portability",)),
-    "musl": Selection(("program|musl",), excluded="slow|long|serial"),
+    "musl": Selection(("program|musl",), excluded=("slow|serial",)),
     "gpu": Selection(("gpu",)),
     "quick": Selection(("unit|quick",)),
 }
@@ -108,20 +114,21 @@ def main() -> None:
         sys.exit(f"passes.py: unknown selection '{name}'; choose from: {' '.join(SELECTIONS)}")
     selection = narrowed(build, SELECTIONS[name], sys.argv[4]) if len(sys.argv) == 5 else SELECTIONS[name]
     tests = selected(build, selection)
-    if not tests:
+    if not tests and not ONLY:
         sys.exit(f"passes.py: '{name}' selects no test in {build}, which must be a configured build")
     match query:
         case "names":
             lines = [test.name for test in tests]
         case "options":
-            lines = selection.options()
+            lines = selection.options() if tests else []
         case "targets":
             lines = sorted({target for test in tests for target in test.targets})
         case "kinds":
             lines = sorted({test.kind() for test in tests})
         case _:
             sys.exit(__doc__)
-    print("\n".join(lines))
+    for line in lines:
+        print(line)
 
 
 if __name__ == "__main__":

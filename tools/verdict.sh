@@ -3,10 +3,11 @@
 #
 # Builds and runs selections of tests, and counts the results.  Source tools/lib.sh first.
 
-passed=0 failed=0 skipped=0
+passed=0 failed=0 skipped=0 late=0
 
-# results FILE: "passed|failed|skipped NAME" for each test of a JUnit report.  ctest also reports a
-# missing program as skipped, so only exit code 77 counts as a skip here.
+# results FILE: "passed|failed|skipped|late NAME" for each test of a JUnit report.  ctest also reports
+# a missing program as skipped, so only exit code 77 counts as a skip here.  A late test was not
+# started, because GRADWIRE_TEST_DEADLINE had passed.
 results() {
     awk '/<testcase / {
              match($0, / name="[^"]*"/)
@@ -14,6 +15,7 @@ results() {
              result[n] = / status="run"/ ? "passed" : "failed"
          }
          /<skipped message="SKIP_RETURN_CODE/ { result[n] = "skipped" }
+         /<skipped message="SKIP_REGULAR_EXPRESSION/ { result[n] = "late" }
          END { for (i = 1; i <= n; i++) print result[i], name[i] }' "$1"
 }
 
@@ -39,6 +41,7 @@ run_tests() {
         case $result in
         passed) passed=$((passed + 1)) ;;
         skipped) skipped=$((skipped + 1)) ;;
+        late) late=$((late + 1)) ;;
         failed) failed=$((failed + 1)) ;;
         esac
     done < <(results "$report")
@@ -58,6 +61,7 @@ build_selection() {
 run_selection() {
     local lines options
     lines=$(python3 tools/passes.py options "$1" "${@:3}")
+    [ -n "$lines" ] || return 0 # GRADWIRE_ONLY names none of its tests
     mapfile -t options <<<"$lines"
     run_tests "$1" -j "$2" "${options[@]}"
 }
@@ -72,10 +76,11 @@ run_script() {
     fi
 }
 
-# run_pass NAME: runs the function pass_NAME, and prints its times and its longest tests.
+# run_pass NAME: runs the function pass_NAME, and prints its times and its longest tests.  A caller
+# that wants the line of each test names an empty file in GRADWIRE_TEST_TIMES.
 run_pass() {
     local TIMEFORMAT="== $1 took %0R s, CPU %0U + %0S s"
-    local -x GRADWIRE_TEST_TIMES=$PWD/build/test-times/$1
+    local -x GRADWIRE_TEST_TIMES=${GRADWIRE_TEST_TIMES:-$PWD/build/test-times/$1}
     mkdir -p build/test-times
     : >"$GRADWIRE_TEST_TIMES"
     say "pass $1"
@@ -93,8 +98,9 @@ skip() {
     skipped=$((skipped + 1))
 }
 
-# verdict: prints the totals; succeeds if a test passed and none failed.
+# verdict: prints the totals; succeeds if none failed, and a test passed or the time was over.
 verdict() {
+    [ "$late" -eq 0 ] || say "$late tests were not started, because the time was over"
     printf '%d passed, %d failed, %d skipped\n' "$passed" "$failed" "$skipped"
-    [ "$failed" -eq 0 ] && [ "$passed" -gt 0 ]
+    [ "$failed" -eq 0 ] && [ $((passed + late)) -gt 0 ]
 }

@@ -15,7 +15,7 @@ gradwire_script_test(NAME check_readme LABELS checks
 gradwire_script_test(NAME check_cli_reference LABELS checks quick COMMAND ${tools}/cli_reference.py --check)
 gradwire_script_test(NAME check_scoreboard LABELS checks quick COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/scoreboard.py)
 if(TARGET map-case AND NOT GRADWIRE_SANITIZE) # it preloads libraries, which a sanitizer refuses
-  gradwire_script_test(NAME check_time_map LABELS checks slow
+  gradwire_script_test(NAME check_time_map LABELS checks slow long
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/time_map.py ${PROJECT_BINARY_DIR})
 endif()
 gradwire_script_test(NAME check_links LABELS checks quick COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/links.py)
@@ -29,9 +29,11 @@ gradwire_script_test(NAME check_uv_settings LABELS checks
 gradwire_script_test(NAME check_verdict LABELS checks COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/verdict)
 gradwire_script_test(NAME check_supervise LABELS checks
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/supervise.py ${PROJECT_BINARY_DIR})
-gradwire_script_test(NAME check_full_suite LABELS checks long COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/full-suite)
+gradwire_script_test(NAME check_full_suite LABELS checks long
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/full-suite ${PROJECT_BINARY_DIR})
+gradwire_script_test(NAME check_divided_cases LABELS checks COMMAND python3 tests/checks/divided_cases.py)
 gradwire_script_test(NAME check_usage LABELS checks quick COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/usage)
-gradwire_script_test(NAME check_cycles_tool LABELS checks
+gradwire_script_test(NAME check_cycles_tool LABELS checks long
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/cycles_tool.py)
 gradwire_script_test(NAME check_cycles LABELS checks
   COMMAND ${tools}/cycles.py ${PROJECT_BINARY_DIR} cluster coordinator lib node train blocks)

@@ -240,6 +240,32 @@ def lint(root):
     messages = [rf"clean\.c:{line}:.*{re.escape(message)}" for line, message in enumerate(faults.values(), 1)]
     with planted(root / "cluster/clean.c", "\n".join(faults) + "\n"):
         expect_faults("lint", root, command, messages)
+    lint_of_changes(root, command)
+
+
+def lint_of_changes(root, command):
+    """The recorded pass is false on purpose, so the fault in clean.c shows whenever that file is read."""
+    for file in ("tools/includers.py", "tools/layers.py", "tools/engine_interface.py", "tools/operation_tables.py",
+                 "tools/python_layers.py", ".gitignore"):
+        shutil.copy(SOURCE / file, root / file)
+    (root / "cluster/clean.c").write_text('#include "outer.h"\nint __function(void);\n')
+    (root / "cluster/outer.h").write_text('#include "../lib/inner.h"\n')
+    (root / "lib/inner.h").write_text(SPDX)
+    git = ["git", "-C", root, "-c", "user.name=test", "-c", "user.email=test@example.org"]
+    for words in ("init", "-q"), ("add", "."), ("commit", "-qm", "first"):
+        subprocess.run([*git, *words], check=True)
+    commit = subprocess.check_output([*git, "rev-parse", "HEAD"], text=True).strip()
+    passed, fault = f"lint passed {commit}\n", "'__function' is reserved"
+    with planted(root / ".ci/passed", passed):
+        expect_pass("lint without changes", root, command)
+        with planted(root / "cluster/other.h", SPDX):
+            expect_pass("lint of a header that nothing includes", root, command)
+        for file in "cluster/clean.c", "lib/inner.h", ".clang-tidy":
+            with planted(root / file, (root / file).read_text() + "\n"):
+                expect_fault(f"lint after a change of {file}", root, command, fault)
+    for line in passed.replace("passed", "failed"), f"lint passed {'0' * 10}\n":
+        with planted(root / ".ci/passed", line):
+            expect_fault(f"lint with the record {line}", root, command, fault)
 
 
 def symbols(root, build, compiler):

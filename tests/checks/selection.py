@@ -1,13 +1,14 @@
 # SPDX-License-Identifier: MIT
 """usage: selection.py BUILD_DIR
 
-The passes of tools/passes.py leave out no test of this build.
+The passes of tools/passes.py leave out no test of this build, and run none twice.
 """
 
+import itertools
 import re
 import sys
 import unittest
-from collections import Counter
+from collections import Counter, defaultdict
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -18,19 +19,42 @@ import passes  # noqa: E402
 BUILD = Path(sys.argv.pop())
 ALL = passes.selected(BUILD, passes.Selection())
 NAMES = {name: {test.name for test in passes.selected(BUILD, each)} for name, each in passes.SELECTIONS.items()}
+GATE = "core", "release", "finetune", "pytorch", "pytorch-shared"
 
 
 class Coverage(unittest.TestCase):
     def test_each_test_runs_once_on_the_optimized_build(self):
-        optimized = "release", "finetune", "pytorch", "pytorch-shared", "long", "realtime", "integration"
+        optimized = *GATE, "long", "realtime", "integration", "integration-shared"
         counts = Counter(name for selection in optimized for name in NAMES[selection])
         counts.update(test.name for test in ALL if "installed" in test.labels and test.name in NAMES["versions"])
         self.assertEqual({test.name: counts[test.name] for test in ALL if counts[test.name] != 1}, {})
 
-    def test_core_and_the_rest_make_up_the_release_pass(self):
-        core, rest = NAMES["core-without-unit"], NAMES["release-without-core"]
-        self.assertEqual(core | rest, NAMES["release"])
-        self.assertLessEqual(NAMES["core"] - core, NAMES["asan-unit"])
+    def test_no_two_tests_have_the_same_command(self):
+        """The second word is the test's name."""
+        commands = Counter(tuple(test.command[2:]) for test in ALL if test.command)
+        self.assertEqual([command for command, count in commands.items() if count > 1], [])
+
+    def test_no_case_of_a_python_file_is_in_two_tests(self):
+        """Only some_cases.py can tell whether a pattern overlaps other selections, so those must use it."""
+        selections = defaultdict(list)
+        for test in ALL:
+            if "tests/python/some_cases.py" not in test.command:
+                for index, word in enumerate(test.command):
+                    if word.startswith("tests/python/test_") and "env" not in test.command[3:]:
+                        selections[word].append(test.command[index + 1 :])
+        for file, of_file in selections.items():
+            for first, second in itertools.permutations(of_file, 2):
+                self.assertTrue(first and "-k" not in first, f"all of {file} may repeat {second}")
+                repeated = [name for name in second if name in first or name.partition(".")[0] in first]
+                self.assertEqual(repeated, [], file)
+
+    def test_each_unit_test_runs_once_with_sanitizers(self):
+        units = {test.name for test in ALL if "unit" in test.labels}
+        self.assertLessEqual(units, NAMES["asan-rdt"] | NAMES["asan"])
+        self.assertEqual(NAMES["asan-rdt"] & NAMES["asan"], set())
+        self.assertLessEqual({"test_rdt_ack", "test_uring_driver", "fuzz_frame"}, NAMES["asan-rdt"])
+
+    def test_core_has_the_main_tests_of_the_c_system(self):
         self.assertLessEqual({"test_rdt_ack", "test_gemm", "sim", "e2e_quickstart", "netem_training"}, NAMES["core"])
 
     def test_core_needs_no_pytorch(self):
@@ -71,7 +95,7 @@ class Quick(unittest.TestCase):
         self.assertEqual({test.kind() for test in passes.selected(BUILD, selection)}, {"c", "check"})
 
     def test_pytorch_and_long_tests_are_left_out(self):
-        self.assertEqual(NAMES["quick"] - NAMES["asan-unit"] - NAMES["release"], set())
+        self.assertEqual(NAMES["quick"] - NAMES["core"] - NAMES["release"], set())
 
     def test_a_folder_without_tests_is_refused(self):
         self.assertRaisesRegex(SystemExit, "unknown folder 'rtd'.* rdt ", self.selected, "rtd")

@@ -51,11 +51,13 @@ class Supervise(unittest.TestCase):
         for ending, code in endings.items():
             self.assertEqual(self.run_here(SUPERVISE, "x", "sh", "leaking", ending).returncode, code)
             self.assert_nothing_is_left()
+        self.assertEqual((self.folder / "times").read_text().split()[3::4], list(map(str, endings.values())))
 
     def test_a_terminated_supervisor(self):
         done = self.run_here(SUPERVISE, "x", "sh", "leaking", "kill $PPID; exec sleep 600")
         self.assertEqual(done.returncode, 128 + signal.SIGTERM)
         self.assert_nothing_is_left()
+        self.assertFalse((self.folder / "times").exists())
 
     def test_a_test_that_was_forked_earlier(self):
         start = f'mkfifo go; (read -r _ <go; exec sh leaking "exit 3") & exec "{SUPERVISE}" x --child $!'
@@ -78,7 +80,7 @@ class Supervise(unittest.TestCase):
     def test_the_cpu_time_of_an_orphan_is_counted(self):
         busy = "import time\nwhile time.process_time() < 0.1: pass"
         self.run_here(SUPERVISE, "busy", "sh", "-c", '("$0" -Sc "$1" &) | cat', sys.executable, busy)
-        cpu_s, _, name = (self.folder / "times").read_text().split()
+        cpu_s, _, name, _ = (self.folder / "times").read_text().split()
         self.assertEqual(name, "busy")
         self.assertGreaterEqual(float(cpu_s), 0.1)
 
@@ -121,7 +123,7 @@ class Environment(unittest.TestCase):
             )
             self.assertEqual(sorted(path.name for path in self.folder.rglob("*")), ["file", "kept"])
 
-    def test_each_forked_test_has_its_own_home(self):
+    def run_together(self, **variables):
         (self.folder / "supervise").symlink_to(SUPERVISE)
         (self.folder / "probe.py").write_text(
             "import json, os\n"
@@ -133,12 +135,23 @@ class Environment(unittest.TestCase):
             + "set_tests_properties(a b PROPERTIES LABELS finetune)\n"
         )
         together = (sys.executable, "-B", ROOT / "tests/python/together.py", ".", "finetune", "1", "logs")
-        self.output(*together, GRADWIRE_TEST_TIMES="times", **dict.fromkeys((*DISTURBING, "GRADWIRE_BIN"), "1"))
+        return self.output(*together, GRADWIRE_TEST_TIMES="times", **variables)
+
+    def test_only_the_named_forked_tests_run(self):
+        self.run_together(GRADWIRE_ONLY="b c")
+        self.assertEqual((self.folder / "times").read_text().split()[2:], ["b", "0"])
+
+    def test_no_forked_test_starts_after_the_deadline(self):
+        self.assertIn("b: not started", self.run_together(GRADWIRE_TEST_DEADLINE="1"))
+        self.assertFalse((self.folder / "times").exists())
+
+    def test_each_forked_test_has_its_own_home(self):
+        self.run_together(**dict.fromkeys((*DISTURBING, "GRADWIRE_BIN"), "1"))
         for name in "ab":
             seen, files = json.loads((self.folder / f"logs/{name}.log").read_text())
             self.assertEqual((seen.keys() & {*DISTURBING, "GRADWIRE_BIN"}, files), (set(), []))
             self.assertFalse(os.path.exists(seen["HOME"]))
-        self.assertEqual((self.folder / "times").read_text().split()[2::3], ["a", "b"])
+        self.assertEqual((self.folder / "times").read_text().split()[2::4], ["a", "b"])
 
 
 def is_asleep(pid):

@@ -94,11 +94,12 @@ def imports_of(test):
 
 
 def restart_under(supervise):
-    """Also activates this Python's environment. Only the supervisors of the single tests record times."""
+    """Also activates this Python's environment. Only the single tests record times and have a deadline."""
     settings = [f"PATH={os.path.dirname(sys.executable)}:{os.environ['PATH']}", "OMP_NUM_THREADS=1",
                 "GRADWIRE_CACHE=off", "ORT_DISABLE_TELEMETRY=1", "GRADWIRE_TEST_SUPERVISED=1"]
-    if times := os.environ.pop("GRADWIRE_TEST_TIMES", None):
-        settings.append(f"GRADWIRE_TEST_TIMES={times}")
+    for name in "GRADWIRE_TEST_TIMES", "GRADWIRE_TEST_DEADLINE", "GRADWIRE_ONLY":
+        if value := os.environ.pop(name, None):
+            settings.append(f"{name}={value}")
     os.execv(supervise, [supervise, "together.py", "env", "-u", "GRADWIRE_BIN", *settings, sys.executable, *sys.argv])
 
 
@@ -111,8 +112,12 @@ def main(build, selection, jobs, logs):
         return f"together.py: '{selection}' selects no test in {build}"
     os.makedirs(logs, exist_ok=True)
     tests, imported = Tests(supervise, Path(logs)), []
+    deadline = float(os.environ.pop("GRADWIRE_TEST_DEADLINE", "inf"))
     for test in sorted(selected, key=lambda test: len(imports_of(test))):
         tests.wait_until_at_most(int(jobs) - 1)
+        if time.time() >= deadline:
+            print(f"== {test.name}: not started after the deadline", flush=True)
+            continue
         for load in imports_of(test)[len(imported):]:
             load()
             imported.append(load)
