@@ -38,3 +38,6 @@ gradwire_test(NAME test_equalize SOURCES test_equalize.c LIBS collective m LABEL
 gradwire_test(NAME test_echo SOURCES test_echo.c LIBS cluster m LABELS cluster)
 gradwire_test(NAME test_thread_pool SOURCES test_thread_pool.c LIBS cluster LABELS cluster threads)
 gradwire_test(NAME test_thread_tuner SOURCES test_thread_tuner.c LIBS cluster LABELS cluster)
+
+# The gate has shorter tests of the same code.
+gradwire_label(long test_collective)

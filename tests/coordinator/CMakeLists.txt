@@ -53,3 +53,6 @@ gradwire_test(NAME test_decision_log SOURCES test_decision_log.c LIBS coordinato
 target_compile_definitions(test_decision_log PRIVATE _GNU_SOURCE)
 gradwire_label("${matrix_folders}" test_block_plan test_local_task test_match_store test_matmul_command
   test_matrix_file test_match_damage test_product_members test_speed test_survey test_tile_file)
+
+# The gate has shorter tests of the same code.
+gradwire_label(long test_match_store)

@@ -75,3 +75,6 @@ foreach(case ${product_cases})
     gradwire_label(integration ${test})
   endif()
 endforeach()
+
+# The gate has shorter tests of the same code.
+gradwire_label(long e2e_device_status)

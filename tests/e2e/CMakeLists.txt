@@ -201,6 +201,8 @@ if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64" AND NOT GRADWIRE_SANITIZE)
     gradwire_script_test(NAME e2e_cpu_${case} LABELS e2e
       COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/cpu_vendors.py ${case})
   endforeach()
+  gradwire_label(long e2e_cpu_hidden_features e2e_cpu_quota e2e_cpu_vendors e2e_mixed_cpus_matmul
+    e2e_mixed_cpus_replay e2e_mixed_cpus_resume)
 endif()
 # The second coordinator must start within the node's fixed 2.5 s timeout.
 set_property(TEST e2e_t44_restarted_coordinator PROPERTY RUN_SERIAL ON)
@@ -492,9 +494,6 @@ set_property(TEST one_curve e2e_targets_one_curve e2e_tuning_pytorch e2e_b04_any
     e2e_augmented_images_are_one_curve e2e_scheduling_use_all_nodes e2e_scheduling_slow_to_prepare
     e2e_columns_dates_and_amounts e2e_columns_codes_and_words
   APPEND PROPERTY LABELS long)
-if(TEST e2e_mixed_cpus_matmul)
-  set_property(TEST e2e_mixed_cpus_matmul APPEND PROPERTY LABELS long)
-endif()
 
 gradwire_label("quick;node/" e2e_quickstart)
 gradwire_label(quick e2e_json_lines e2e_usage e2e_launch_runs_once e2e_user_files_init_and_predict)
@@ -510,3 +509,46 @@ foreach(case rare_data few_samples stored_rules divergence divergence_on_nodes e
   gradwire_script_test(NAME e2e_auto_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/auto_quality.py ${case})
 endforeach()
+
+# The gate has shorter tests of the same code.
+gradwire_label(long e2e_auto_divergence e2e_auto_rare_data e2e_auto_switch_refusals
+  e2e_auto_switch_without_checkpoint e2e_b05_too_few_nodes e2e_b07_averaging e2e_closing_changing_nodes
+  e2e_closing_parts_add_up e2e_damaged e2e_doctor_bad_links e2e_engine e2e_evaluation
+  e2e_exchange_codec_reductions e2e_handover_lost_before_a_snapshot e2e_handover_second_attempt e2e_installed
+  e2e_ipv4_dashboard e2e_ipv4_nodes e2e_large_tables_rare_values e2e_large_tables_sorted_texts
+  e2e_large_tables_too_many_codes e2e_launch_local_host e2e_launch_matrices e2e_launch_pods
+  e2e_local_operands_caches e2e_local_operands_files e2e_machine_old_coordinator
+  e2e_mapped_arrays_same_results e2e_matmul_against_numpy e2e_matmul_headers e2e_matmul_long_runs
+  e2e_matmul_narrow_types e2e_matmul_other_formats e2e_matmul_remounted e2e_matmul_small_integers
+  e2e_matmul_storage e2e_matmul_symmetric e2e_matmul_table_mistakes e2e_monitoring_metrics_and_drain
+  e2e_nearest_duplicates e2e_nearest_far_from_the_origin e2e_nearest_files e2e_nearest_ties
+  e2e_packed_panels_products e2e_packing_gradients e2e_photos_cache e2e_photos_contrast e2e_photos_large_jpegs
+  e2e_photos_layouts e2e_photos_progress e2e_photos_tables e2e_photos_vanishing_classes e2e_rank_library
+  e2e_rank_listed_addresses e2e_rank_named_addresses e2e_reachability_firewall_mid_run
+  e2e_reachability_hole_punching e2e_reachability_loopback_node e2e_reachability_new_address
+  e2e_reachability_outbound_firewall e2e_reachability_relayed_ranks e2e_reachability_same_nat
+  e2e_reachability_symmetric_nat e2e_record_files_folders e2e_record_files_formats e2e_record_files_id_columns
+  e2e_record_files_ids e2e_record_files_missing_shards e2e_record_files_names e2e_record_files_row_numbers
+  e2e_recorded e2e_recovery_all_nodes_lost e2e_remedies_answers e2e_remedies_encodings
+  e2e_remedies_identifiers e2e_remedies_images e2e_remedies_notations e2e_remedies_passed_to_train
+  e2e_remedies_sentinels e2e_remedies_several_machines e2e_remedies_table_parts e2e_repeats_answers
+  e2e_resume_refuses e2e_scheduling_straggler e2e_setting_checks_channels_last
+  e2e_setting_checks_checkpoint_of_older_run e2e_setting_checks_log_targets e2e_setting_checks_no_false_alarms
+  e2e_setting_checks_scales e2e_setting_checks_scrambled_pixels e2e_setting_checks_single_values
+  e2e_setting_checks_targets e2e_setting_checks_written_defaults e2e_several_addresses e2e_shares_imitated
+  e2e_stale_shards_missing_libraries e2e_stale_shards_saved_datasets e2e_stale_shards_sets
+  e2e_stale_shards_without_python e2e_staying_changed_data e2e_staying_taken_port
+  e2e_storage_pauses_and_continues e2e_strategies_defaults_of_workers e2e_strategies_stale_gradients
+  e2e_strategies_stop_resume_replay e2e_table_formats_json_rows e2e_tuning_baselines e2e_tuning_refusals
+  e2e_tuning_same_weights_on_nodes e2e_tuning_servers_and_federated e2e_unfinished_damaged_packed_tiles
+  e2e_unfinished_damaged_products e2e_unfinished_damaged_searches e2e_unfinished_damaged_while_running
+  e2e_unfinished_read_errors e2e_unusable_data_bytes_and_floats e2e_unusable_data_distant_values
+  e2e_unusable_data_formula_guards e2e_unusable_data_negative_values e2e_unusable_data_second_header
+  e2e_unusable_data_whole_columns e2e_user_files_columns_by_name e2e_user_files_matmul
+  e2e_user_files_nodes_and_resume)
+if(NOT GRADWIRE_SANITIZE)
+  gradwire_label(long e2e_b25_too_many_parameters e2e_machine_address_space e2e_machine_chosen_threads
+    e2e_machine_predictions e2e_machine_without_ipv6 e2e_memory_crowded_server e2e_memory_idle_nodes
+    e2e_memory_many_clients e2e_memory_refused_node e2e_memory_served_models e2e_memory_served_photos
+    e2e_memory_served_tables e2e_memory_small_jobs e2e_memory_small_memory_high e2e_memory_stolen_buffer)
+endif()

@@ -38,3 +38,6 @@ gradwire_script_test(NAME e2e_federated_converted TIMEOUT 600 LABELS e2e slow lo
 set_property(TEST e2e_federated_nodes_come_and_go e2e_federated_asks_at_a_terminal APPEND PROPERTY LABELS threads)
 gradwire_label(long e2e_federated_calibrates_after_the_last_round e2e_federated_small_clip)
 gradwire_label(quick sim_federated e2e_federated_one_node_equals_local)
+
+# The gate has shorter tests of the same code.
+gradwire_label(long e2e_federated_fixed_groups e2e_federated_refusals_of_pooled_runs)

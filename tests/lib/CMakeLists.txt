@@ -39,10 +39,13 @@ target_link_libraries(interfaces_rank PRIVATE gradwire gradwire_options)
 set_target_properties(interfaces_rank PROPERTIES
   RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
 if(NOT CMAKE_CROSSCOMPILING)
-  gradwire_script_test(NAME lib_interfaces LABELS lib e2e TIMEOUT 180
+  gradwire_script_test(NAME lib_interfaces LABELS lib e2e long TIMEOUT 180
     COMMAND python3 tests/lib/interfaces.py $<TARGET_FILE:interfaces_rank>)
 endif()
 if(NOT GRADWIRE_SANITIZE AND NOT CMAKE_CROSSCOMPILING)
   gradwire_script_test(NAME lib_installed LABELS lib e2e TIMEOUT 180
     COMMAND python3 tests/lib/installed.py ${PROJECT_BINARY_DIR}/lib)
 endif()
+
+# The gate has shorter tests of the same code.
+gradwire_label(long test_lib_stripes)

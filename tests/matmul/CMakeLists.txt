@@ -76,3 +76,6 @@ gradwire_test(NAME test_card_nodes SOURCES test_card_nodes.c LIBS matmul_model L
 gradwire_test(NAME test_working_memory SOURCES test_working_memory.c LIBS matmul_model LABELS sim heavy TIMEOUT 300)
 gradwire_test(NAME test_cached_scaling SOURCES test_cached_scaling.c LIBS matmul_model LABELS sim heavy TIMEOUT 300)
 gradwire_script_test(NAME sim_many_nodes_all_products COMMAND test_many_nodes all LABELS sim long TIMEOUT 900)
+
+# The gate has shorter tests of the same code.
+gradwire_label(long test_bound_seeds test_cached_scaling test_cluster_search_large test_working_memory)

@@ -83,3 +83,12 @@ gradwire_script_test(NAME netem_judgement LABELS netem slow
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/judgement.py)
 gradwire_script_test(NAME netem_real_kernel LABELS integration TIMEOUT 600
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/real_kernel.py ${PROJECT_BINARY_DIR})
+
+# The gate has shorter tests of the same code.
+gradwire_label(long netem_bad_usage netem_capture_failures netem_capture_over_tcp netem_capture_repairs
+  netem_captures netem_crash netem_daemons_end netem_fractions_warn netem_kernel_topology
+  netem_marks_need_our_engine netem_not_ours netem_plots netem_record_interrupted netem_record_unanswered
+  netem_refusals netem_run_in_a_terminal netem_run_interrupted netem_run_killed netem_run_shows_output
+  netem_set_command netem_study_of_commands netem_study_of_commands_continues netem_study_of_different_weights
+  netem_t05_narrow_path netem_trace_tables netem_traces netem_two_at_once netem_up_exec_down
+  netem_without_programs netem_without_rights netem_zones)

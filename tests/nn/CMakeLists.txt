@@ -89,3 +89,6 @@ foreach(program engine_bits layer_bits)
       COMMAND env GRADWIRE_ISA=${isa} $<TARGET_FILE:${program}>)
   endforeach()
 endforeach()
+
+# The gate has shorter tests of the same code.
+gradwire_label(long test_nn_bench test_nn_embed)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-gradwire_script_test(NAME packaging_help LABELS checks
+gradwire_script_test(NAME packaging_help LABELS checks long
   COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/from_help.py)
 gradwire_script_test(NAME packaging_manual LABELS checks
   COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/checks/links.py ${PROJECT_BINARY_DIR}/packaging/doc)

@@ -59,7 +59,8 @@ gradwire_script_test(NAME python_builtin_job_faults LABELS python e2e long TIMEO
 gradwire_script_test(NAME python_job_hang_up LABELS python e2e TIMEOUT 180
   COMMAND ${with_package} python3 tests/python/test_job_rules.py HostsTest.test_a_product_outlives_its_terminal)
 gradwire_script_test(NAME python_job_rules_hosts LABELS python e2e long TIMEOUT 600
-  COMMAND ${with_package} python3 tests/python/test_job_rules.py HostsTest)
+  COMMAND ${with_package} python3 tests/python/some_cases.py tests/python/test_job_rules.py HostsTest
+    --except HostsTest.test_a_product_outlives_its_terminal)
 gradwire_script_test(NAME python_job_rules_pool LABELS python e2e long TIMEOUT 600
   COMMAND ${with_package} python3 tests/python/test_job_rules.py PoolTest)
 gradwire_script_test(NAME python_hosting_sim LABELS python
@@ -80,6 +81,10 @@ gradwire_script_test(NAME python_builtin_opencl LABELS python e2e integration TI
   COMMAND ${with_package} python3 tests/python/test_builtin_devices.py OpenCl)
 gradwire_use_stand_in(python_builtin_devices)
 gradwire_use_stand_in(python_builtin_device_faults python_builtin_device_nodes ONLY)
+gradwire_label(long python_builtin_commands python_builtin_device_faults python_clean python_group_ranks
+  python_ignore python_join python_launcher_ranks python_option_values python_pool python_predictions
+  python_project python_project_copy python_reach python_session python_shares_imitated python_sweeps_cores
+  python_sweeps_endings python_warnings)
 gradwire_label("quick;lib/" python_group)
 gradwire_label(quick python_phases python_hosting_sim python_fuzz_join python_fuzz_eval)
 

@@ -119,3 +119,6 @@ gradwire_script_test(NAME rdt_tunnel LABELS e2e TIMEOUT 180
   COMMAND ${here}/tunnel.py ${PROJECT_BINARY_DIR} Quick)
 gradwire_script_test(NAME rdt_tunnel_long LABELS e2e long TIMEOUT 300
   COMMAND ${here}/tunnel.py ${PROJECT_BINARY_DIR} Long)
+
+# The gate has shorter tests of the same code.
+gradwire_label(long rdt_blocking_programs rdt_programs test_uring_pair test_uring_pair_epoll test_uring_tcp)

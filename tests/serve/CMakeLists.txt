@@ -90,3 +90,17 @@ if(NOT GRADWIRE_SANITIZE)
   serve_library_test(solvers solvers_on_eight_nodes)
   serve_test(inference tritonclient integration)
 endif()
+
+# The gate has shorter tests of the same code.
+gradwire_label(long serve_failures_and_reloads serve_queue_and_drain serve_shared_layers)
+if(NOT GRADWIRE_SANITIZE)
+  gradwire_label(long serve_bands serve_best_of_few_rows serve_broadcasts_are_not_copied serve_ctrl_c
+    serve_later_address_limits serve_later_signal_handlers serve_matrices_share_the_budget
+    serve_memmap_layouts serve_memmaps_in_long_runs serve_memmaps_stay_on_disk serve_memmaps_that_shrink
+    serve_models_share_a_later_cgroup_limit serve_nearest_cached_corpus serve_nearest_like_the_command
+    serve_nearest_repeats serve_no_copy_and_no_process serve_nodes_read_in_long_runs serve_numpy_network
+    serve_operands_under_ulimit serve_own_service_dies serve_own_service_forks serve_own_service_progress
+    serve_own_service_signals serve_panels_for_nodes_in_long_runs serve_random_broadcasts
+    serve_searches_without_their_device serve_service_distrusts_node_files serve_service_fills_node_caches
+    serve_small_integers serve_symmetric_products serve_thin_shapes_with_each_kernel serve_threads_and_forks)
+endif()

@@ -16,7 +16,9 @@ math(EXPR first_seeds "(${GRADWIRE_SIM_SEEDS} + 9) / 10")
 gradwire_script_test(NAME sim
   COMMAND sim --seeds ${first_seeds} --jobs 1 --seeds-file ${CMAKE_CURRENT_SOURCE_DIR}/seeds.txt
   LABELS sim quick TIMEOUT 600)
-gradwire_script_test(NAME sim_seeds COMMAND sim --seeds ${GRADWIRE_SIM_SEEDS} LABELS sim long TIMEOUT 600)
+math(EXPR next_seed "${first_seeds} + 1")
+math(EXPR other_seeds "${GRADWIRE_SIM_SEEDS} - ${first_seeds}")
+gradwire_script_test(NAME sim_seeds COMMAND sim --seeds ${other_seeds} --from ${next_seed} LABELS sim long TIMEOUT 600)
 set_tests_properties(sim_seeds PROPERTIES PROCESSORS 4 COST 200) # it takes two processors, and long
 gradwire_script_test(NAME sim_strategies COMMAND sim --seeds 200 --from 1000000000 --jobs 1
   LABELS sim TIMEOUT 300)

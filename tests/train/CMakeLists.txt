@@ -15,7 +15,7 @@ gradwire_label(heavy test_replica test_many_cores)
 if(NOT GRADWIRE_SANITIZE)
   gradwire_test(NAME test_steady
     SOURCES test_steady.c problem.c
-    LIBS train LABELS node slow TIMEOUT 120)
+    LIBS train LABELS node slow long TIMEOUT 120)
   target_link_options(test_steady PRIVATE
     -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc,--wrap=aligned_alloc,--wrap=posix_memalign)
 endif()
