@@ -53,9 +53,6 @@ if(GRADWIRE_SANITIZE)
   if(CMAKE_C_COMPILER_ID STREQUAL "GNU" AND GRADWIRE_SANITIZE MATCHES "address")
     # With vm.mmap_rnd_bits=32, the kernel may load a PIE where gcc 12's sanitizer has its heap.
     add_link_options($<$<STREQUAL:$<TARGET_PROPERTY:TYPE>,EXECUTABLE>:-no-pie>)
-    include(CheckLinkerFlag)
-    check_linker_flag(C -fuse-ld=gold GRADWIRE_HAS_GOLD)
-    add_link_options($<$<BOOL:${GRADWIRE_HAS_GOLD}>:-fuse-ld=gold>) # it is faster
   endif()
 endif()
 if(GRADWIRE_FUZZ)

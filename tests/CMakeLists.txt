@@ -9,6 +9,13 @@ foreach(part ${parts})
   gradwire_depend_on_all_but_tests(all_for_core ${part})
 endforeach()
 
+# gold links the hundreds of test programs in a third of the time.
+if(CMAKE_C_COMPILER_ID STREQUAL "GNU")
+  include(CheckLinkerFlag)
+  check_linker_flag(C -fuse-ld=gold GRADWIRE_HAS_GOLD)
+  add_link_options($<$<BOOL:${GRADWIRE_HAS_GOLD}>:-fuse-ld=gold>)
+endif()
+
 add_library(gradwire_leak_check OBJECT EXCLUDE_FROM_ALL leak_check.c)
 target_link_libraries(gradwire_leak_check PRIVATE gradwire_options)
 if(GRADWIRE_SANITIZE MATCHES "address")
