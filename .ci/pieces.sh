@@ -12,8 +12,6 @@ declare -A tests_of=()
 # The stages with so many numbered pieces.  They find theirs in GRADWIRE_PART, as I/N.
 declare -A part_count=()
 
-# Tests of one stage run side by side, in batches.  Within one, ctest chooses the order.
-batch_size=150
 # No piece starts from this Unix time on, if it is set.
 deadline=
 # tests/supervise.c adds a line for each test of the batch that ends.
@@ -52,13 +50,19 @@ record_batch() {
     fi
 }
 
-finished_results() {
-    awk -v stage="$batch_stage" '{ print stage "/" $3, $4 ? "failed" : "passed", $2 }' "$finished_tests"
+# results_of_tests [PIECE...]: "PIECE RESULT SECONDS" for each test that has ended.  Those of these
+# pieces that left no line could not be built, or hung.  A test that came too late to start has no
+# result, and so keeps its place among those that are due.
+results_of_tests() {
+    {
+        sed "s,^\([^ ]*\) \([^ ]*\) ,\2 $batch_stage/," "$finished_tests"
+        [ $# -eq 0 ] || printf '0 %s 1\n' "$@"
+    } | awk '!seen[$2]++ && $3 != -1 { print $2, ($3 ? "failed" : "passed"), $1 }'
 }
 
 # After an interruption, the tests that had finished are still recorded.
 record_and_clean_up() {
-    [ ! -s "$finished_tests" ] || finished_results | record_batch
+    [ ! -s "$finished_tests" ] || results_of_tests | record_batch
     rm "$finished_tests"
     clean_up
 }
@@ -66,13 +70,12 @@ trap record_and_clean_up EXIT
 # Ctrl-C must not count as a failure, even if the stage handles it and exits with a status.
 trap 'exit 130' INT
 
-# run_tests_of STAGE PIECE...: a test that left no line could not be built, or hung.  After the
-# deadline it may also not have started, and so it keeps its place among those that are due.
+# run_tests_of STAGE PIECE...
 # shellcheck disable=SC2154 # failed_stages
 run_tests_of() {
     local pieces=("${@:2}") results failures_before=${#failed_stages[@]}
     GRADWIRE_ONLY="${pieces[*]#*/}" GRADWIRE_TEST_TIMES=$finished_tests GRADWIRE_TEST_DEADLINE=$deadline run_stage "$1"
-    results=$({ finished_results; is_past_deadline || printf '%s failed 0\n' "${pieces[@]}"; } | awk '!seen[$1]++')
+    results=$(results_of_tests "${pieces[@]}")
     : >"$finished_tests"
     [ -z "$results" ] || record_batch <<<"$results"
     if [[ $results == *' failed '* ]]; then
@@ -88,14 +91,15 @@ run_whole() {
     record_batch <<<"$2 $result $((SECONDS - start))"
 }
 
-# batches: joins the lines of with_results into a line of names for each batch.  Only neighbours with
-# the same result and day are joined, so the order stays.
+# batches: joins the lines of with_results into a line of names for each batch of tests, which run
+# side by side in ctest's order.  Only neighbours with the same result and day are joined, so that the
+# order of the lines still decides.  ctest ignores the end of a pattern of over about 850 names.
 batches() {
-    awk -v size=$batch_size -v joined=" ${!tests_of[*]} " '
+    awk -v joined=" ${!tests_of[*]} " '
         { stage = $1; sub("/.*", "", stage)
-          key = index(joined, " " stage " ") ? stage " " $2 " " substr($4, 1, 10) : NR
-          if (key != last_key || count == size) { printf "%s", (NR > 1 ? "\n" : ""); count = 0 }
-          printf "%s ", $1; last_key = key; count++ }
+          key = index(joined, " " stage " ") ? stage " " $2 " " substr($4, 1, 10) " " int(NR / 500) : NR
+          printf "%s%s ", (NR > 1 && key != last_key ? "\n" : ""), $1
+          last_key = key }
         END { if (NR) print "" }'
 }
 

@@ -6,14 +6,15 @@
 
 # A line for each piece: its name, `passed` or `failed`, the commit, the time in UTC and the seconds.
 record=.ci/passed
+manual_paths=(docs '*.md')
 # A piece that takes longer must be divided.  This does not fail it, because machines differ.
 piece_limit_s=600
 
 # clean_commit: prints the commit of the tree, or nothing if more than the record differs from it.
 clean_commit() {
-    [ -e .git ] || return 0
-    [ -n "$(git status --porcelain --untracked-files=normal -- . ":!$record")" ] ||
-        git rev-parse --short=10 HEAD
+    local changes
+    [ -e .git ] && changes=$(git status --porcelain --untracked-files=normal -- . ":!$record") || return 0
+    [ -n "$changes" ] || git rev-parse --short=10 HEAD
 }
 
 # record_results COMMIT: replaces the lines of the pieces that standard input lists as
@@ -22,7 +23,10 @@ record_results() {
     local lines
     lines=$(awk -v commit="$1" -v time="$(date -u +%FT%R)" '{ printf "%s %s %s %s %d\n", $1, $2, commit, time, $3 }' |
         cat - $record | LC_ALL=C sort --stable --unique --key=1,1)
-    [ -z "$lines" ] || echo "$lines" >$record
+    [ -n "$lines" ] || return 0
+    # A full disk must not truncate the record.
+    echo "$lines" >build/passed.new
+    mv build/passed.new $record
 }
 
 # with_results: gives each piece its line of the record, or the result `new`.
@@ -42,14 +46,18 @@ commits_from() {
 }
 
 # without_valid_pass FEATURE_COMMIT: filters lines of with_results to the pieces that a release must
-# still run.  The commits after that one are fixes, which repeat only the gate.
+# still run.  The commits after that one are fixes, which repeat only the gate.  The pieces that check
+# the manual must also have passed since it last changed.
 without_valid_pass() {
-    local last_change
-    last_change=$(git log -1 --format=%H -- . ":!$record")
-    awk 'part == "any" { counts[$1] = 1; next }
-         part == "gate" { counts_for_gate[$1] = 1; next }
-         $2 != "passed" || !(substr($3, 1, 10) in counts) || ($1 == "gate" && !(substr($3, 1, 10) in counts_for_gate))' \
-        part=any <(commits_from "$1") part=gate <(commits_from "$last_change") part=pieces -
+    awk 'since != "" { is_since[since, $1] = 1; next }
+         { commit = substr($3, 1, 10)
+           counts = $2 == "passed" && is_since["feature", commit]
+           if ($1 == "gate") counts = counts && is_since["change", commit]
+           if ($1 == "docs" || $1 == "readme") counts = counts && is_since["manual", commit] }
+         !counts' \
+        since=feature <(commits_from "$1") \
+        since=change <(commits_from "$(git log -1 --format=%H -- . ":!$record")") \
+        since=manual <(commits_from "$(git log -1 --format=%H -- "${manual_paths[@]}")") since= -
 }
 
 # show_record FEATURE_COMMIT: a line for each stage, and for each piece that failed or took too long.

@@ -8,7 +8,8 @@
  * the test was forked before this program replaced its parent, and keeps the environment that it
  * has.  If GRADWIRE_TEST_TIMES names a file, the test's CPU seconds, its elapsed seconds, NAME and
  * the exit status are appended to it as one line, unless a signal has interrupted this program.
- * From the Unix time in GRADWIRE_TEST_DEADLINE on, no COMMAND is started.
+ * From the Unix time in GRADWIRE_TEST_DEADLINE on, no COMMAND is started, and the line has the
+ * status -1.
  *
  * DESIGN: this is a subreaper, so it inherits the test's orphans, even from other sessions.  They
  * therefore stay in the process tree that ctest kills at a timeout, and their CPU time is counted.
@@ -33,6 +34,8 @@
 
 /* The exit codes are those of a shell. */
 enum { EXIT_USAGE = 2, EXIT_TOO_LATE = 75, EXIT_NOT_STARTED = 127, EXIT_SIGNAL_BASE = 128 };
+
+enum { STATUS_TOO_LATE = -1 };
 
 enum { OPEN_FOLDERS_MAX = 16 };
 
@@ -247,6 +250,8 @@ int main(int argc, char **argv)
     }
     if (!is_forked && is_past_deadline()) {
         puts("supervise: not started after the deadline"); /* cmake/tests.cmake expects this text */
+        if (times_path)
+            record_times(times_path, argv[1], 0, STATUS_TOO_LATE);
         return EXIT_TOO_LATE;
     }
     sigemptyset(&blocked);

@@ -22,7 +22,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # A job for each, because every pass of ctest replaces the report of the one before it.
+        # A job for each.  The artifact has the whole output, and the report of ctest's last run.
         stage: ${{ fromJSON(github.event_name == 'schedule' && '["nightly", "long", "integration", "asan", "tsan", "docs"]' || '["gate"]') }}
     env:
       COMMAND: ${{ matrix.stage == 'gate' && '.ci/run' || format('.ci/full {0}', matrix.stage) }}

@@ -142,8 +142,8 @@ class Environment(unittest.TestCase):
         self.assertEqual((self.folder / "times").read_text().split()[2:], ["b", "0"])
 
     def test_no_forked_test_starts_after_the_deadline(self):
-        self.assertIn("b: not started", self.run_together(GRADWIRE_TEST_DEADLINE="1"))
-        self.assertFalse((self.folder / "times").exists())
+        self.assertIn("not started", self.run_together(GRADWIRE_TEST_DEADLINE="1"))
+        self.assertEqual((self.folder / "times").read_text().split()[3::4], ["-1", "-1"])
 
     def test_each_forked_test_has_its_own_home(self):
         self.run_together(**dict.fromkeys((*DISTURBING, "GRADWIRE_BIN"), "1"))

@@ -13,6 +13,7 @@ import os
 import runpy
 import shutil
 import signal
+import subprocess
 import sys
 import tempfile
 import time
@@ -112,11 +113,12 @@ def main(build, selection, jobs, logs):
         return f"together.py: '{selection}' selects no test in {build}"
     os.makedirs(logs, exist_ok=True)
     tests, imported = Tests(supervise, Path(logs)), []
-    deadline = float(os.environ.pop("GRADWIRE_TEST_DEADLINE", "inf"))
+    deadline = os.environ.pop("GRADWIRE_TEST_DEADLINE", None)
     for test in sorted(selected, key=lambda test: len(imports_of(test))):
         tests.wait_until_at_most(int(jobs) - 1)
-        if time.time() >= deadline:
-            print(f"== {test.name}: not started after the deadline", flush=True)
+        if deadline and time.time() >= int(deadline):
+            # The supervisor notes that the test came too late.
+            subprocess.run(["env", "GRADWIRE_TEST_DEADLINE=0", supervise, test.name, "false"], check=False)
             continue
         for load in imports_of(test)[len(imported):]:
             load()
