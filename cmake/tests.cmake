@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 #
-# gradwire_test(NAME test_x SOURCES a.c... LIBS lib... [ARGS a...] [LABELS l...] [TIMEOUT seconds])
+# gradwire_test(NAME test_x SOURCES a.c... LIBS lib... [ARGS a...] [ENVIRONMENT name=value...]
+#   [LABELS l...] [TIMEOUT seconds])
 #
 # Builds one Check program and registers it with ctest.  The program may include any
 # header of the tree by its path from the root ("rdt/core/recovery/rtt.h").  Exit 77 means skipped.
@@ -59,7 +60,7 @@ add_custom_target(tests_with_threads)
 set(GRADWIRE_NOT_UNIT "(^|;)(heavy|slow|long|serial|integration|e2e|netns)(;|$)")
 
 function(gradwire_test)
-  cmake_parse_arguments(PARSE_ARGV 0 T "" "NAME;TIMEOUT" "SOURCES;LIBS;ARGS;LABELS")
+  cmake_parse_arguments(PARSE_ARGV 0 T "" "NAME;TIMEOUT" "SOURCES;LIBS;ARGS;ENVIRONMENT;LABELS")
   if(T_UNPARSED_ARGUMENTS OR NOT T_NAME OR NOT T_SOURCES)
     message(FATAL_ERROR "gradwire_test: bad arguments: ${ARGV}")
   endif()
@@ -73,8 +74,8 @@ function(gradwire_test)
   # Beside build/bin, not in it: a user looking for the programs should see only those.
   set_target_properties(${T_NAME} PROPERTIES
     RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
-  gradwire_program_test(NAME ${T_NAME} PROGRAM ${T_NAME} ARGS ${T_ARGS} LABELS ${T_LABELS}
-    TIMEOUT ${T_TIMEOUT})
+  gradwire_program_test(NAME ${T_NAME} PROGRAM ${T_NAME} ARGS ${T_ARGS} ENVIRONMENT ${T_ENVIRONMENT}
+    LABELS ${T_LABELS} TIMEOUT ${T_TIMEOUT})
 endfunction()
 
 # Registers a run of a C test program that is already defined:

@@ -38,7 +38,7 @@ class Selection(NamedTuple):
         return [*options, "-R", f"^({'|'.join(ONLY)})$"] if ONLY else options
 
 
-SHARED_IMPORTS = "imports_torch|imports_transformers"
+FORKED = "imports_torch|imports_transformers|installed"  # tests/python/together.py runs these
 OWN_PASS = "pytorch|installed|long|serial|integration"
 NOT_SANITIZED = "slow|checks|pytorch|integration"
 SELECTIONS = {
@@ -47,17 +47,17 @@ SELECTIONS = {
     "asan-rdt": Selection(("unit", "rdt/")),
     "release": Selection(excluded=(f"core|{OWN_PASS}",)),
     "finetune": Selection(("finetune",)),
-    "pytorch": Selection(("pytorch",), excluded=(SHARED_IMPORTS,)),
-    "pytorch-shared": Selection(("pytorch", SHARED_IMPORTS)),
+    "pytorch": Selection(("pytorch",), excluded=(FORKED,)),
+    "pytorch-shared": Selection(("pytorch", FORKED)),
     # The other tests of the optimized build
     "long": Selection(("long",), excluded=("serial|integration",)),
     "realtime": Selection(("serial",)),
-    "integration": Selection(("integration",), excluded=(SHARED_IMPORTS,)),
-    "integration-shared": Selection(("integration", SHARED_IMPORTS)),
+    "integration": Selection(("integration",), excluded=(FORKED,)),
+    "integration-shared": Selection(("integration", FORKED)),
     # Other builds and libraries
     "asan": Selection(excluded=(f"unit|{NOT_SANITIZED}", f"rdt/|{NOT_SANITIZED}")),
     "tsan": Selection(("threads",)),
-    "versions": Selection(("pytorch|versions|finetune", f"finetune|{SHARED_IMPORTS}"), excluded=("compat",)),
+    "versions": Selection(("pytorch|versions", FORKED), excluded=("compat",)),
     "ciphers": Selection(("ciphers",)),
     "portability": Selection(("portability",)),
     "musl": Selection(("program|musl",), excluded=("slow|serial",)),

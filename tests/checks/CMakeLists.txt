@@ -26,12 +26,12 @@ gradwire_script_test(NAME check_planted_faults TIMEOUT 300 LABELS checks long
     ${CMAKE_C_COMPILER})
 gradwire_script_test(NAME check_uv_settings LABELS checks
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/uv_settings.py)
-gradwire_script_test(NAME check_verdict LABELS checks COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/verdict)
-gradwire_script_test(NAME check_supervise LABELS checks
+gradwire_script_test(NAME check_verdict LABELS checks long COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/verdict)
+gradwire_script_test(NAME check_supervise LABELS checks long
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/supervise.py ${PROJECT_BINARY_DIR})
 gradwire_script_test(NAME check_full_suite LABELS checks long
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/full-suite ${PROJECT_BINARY_DIR})
-gradwire_script_test(NAME check_divided_cases LABELS checks COMMAND python3 tests/checks/divided_cases.py)
+gradwire_script_test(NAME check_divided_cases LABELS checks long COMMAND python3 tests/checks/divided_cases.py)
 gradwire_script_test(NAME check_usage LABELS checks quick COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/usage)
 gradwire_script_test(NAME check_cycles_tool LABELS checks long
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/cycles_tool.py)

@@ -22,8 +22,8 @@ PYTHON = "/usr/bin/python3"  # has Debian's NumPy
 IN_PATH = "export PATH=$PWD/build/bin"  # from there on the names alone will do
 # These take minutes, so CI runs each once, in a stage of its own.
 STAGES = {
-    "tools/test core": "test",
-    "tools/test": "test",
+    "tools/test core": "core",
+    "tools/test": "release",
     "pip install gradwire-*.whl": "wheel",
     "pip install git+file:///path/to/gradwire": "newest",
     "pip install 'gradwire[finetune] @ git+file://localhost/path/to/gradwire'": "newest",

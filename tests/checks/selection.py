@@ -26,11 +26,12 @@ class Coverage(unittest.TestCase):
     def test_each_test_runs_once_on_the_optimized_build(self):
         optimized = *GATE, "long", "realtime", "integration", "integration-shared"
         counts = Counter(name for selection in optimized for name in NAMES[selection])
-        counts.update(test.name for test in ALL if "installed" in test.labels and test.name in NAMES["versions"])
+        counts.update(test.name for test in ALL if test.name == "python_installed" and test.name in NAMES["versions"])
         self.assertEqual({test.name: counts[test.name] for test in ALL if counts[test.name] != 1}, {})
 
-    def test_no_two_tests_have_the_same_command(self):
-        """The second word is the test's name."""
+    def test_no_two_tests_have_the_same_name_or_command(self):
+        """The second word of a command is the name."""
+        self.assertEqual([name for name, count in Counter(test.name for test in ALL).items() if count > 1], [])
         commands = Counter(tuple(test.command[2:]) for test in ALL if test.command)
         self.assertEqual([command for command, count in commands.items() if count > 1], [])
 

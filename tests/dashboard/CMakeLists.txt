@@ -6,7 +6,7 @@ function(dashboard_test script case)
     COMMAND python3 -B tests/dashboard/${script}.py ${case})
 endfunction()
 
-dashboard_test(routes training threads)
+dashboard_test(routes training threads long)
 dashboard_test(routes serving quick)
 dashboard_test(routes other_account)
 dashboard_test(routes bad_options)

@@ -77,4 +77,5 @@ foreach(case ${product_cases})
 endforeach()
 
 # The gate has shorter tests of the same code.
-gradwire_label(long e2e_device_status)
+gradwire_label(long e2e_device_full_card e2e_device_replays e2e_device_search_lost_card e2e_device_status
+  e2e_device_stop_and_resume e2e_device_strategies)

@@ -24,10 +24,10 @@ foreach(case pauses_and_continues federated_run_pauses nodes_keep_the_only_copy
   gradwire_script_test(NAME e2e_storage_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/storage.py ${case})
 endforeach()
-gradwire_script_test(NAME e2e_installed TIMEOUT 180 LABELS e2e slow
+gradwire_script_test(NAME e2e_installed TIMEOUT 180 LABELS e2e slow long
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/training.py installed)
 # A signal in the first milliseconds, which under a sanitizer are those of its own start.
-gradwire_script_test(NAME e2e_early_signals TIMEOUT 180 LABELS e2e slow
+gradwire_script_test(NAME e2e_early_signals TIMEOUT 180 LABELS e2e slow long
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/operation.py early_signals)
 # Half a minute is waited for once: nothing in it is new to a sanitizer.
 gradwire_script_test(NAME e2e_b04_half_a_minute TIMEOUT 180 LABELS e2e slow long
@@ -59,12 +59,12 @@ foreach(case runs_once resumes mistakes)
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/launch.py ${case})
 endforeach()
 foreach(case matrices pods local_host)
-  gradwire_script_test(NAME e2e_launch_${case} TIMEOUT 180 LABELS e2e
+  gradwire_script_test(NAME e2e_launch_${case} TIMEOUT 180 LABELS e2e long
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/launch_matrices.py ${case})
 endforeach()
 set(rank_addresses /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/rank_addresses.py)
 foreach(case listed_addresses named_addresses library)
-  gradwire_script_test(NAME e2e_rank_${case} TIMEOUT 180 LABELS e2e netns slow COMMAND ${rank_addresses} ${case})
+  gradwire_script_test(NAME e2e_rank_${case} TIMEOUT 180 LABELS e2e netns slow long COMMAND ${rank_addresses} ${case})
 endforeach()
 gradwire_script_test(NAME e2e_rank_dead_networks TIMEOUT 180 LABELS e2e netns slow long
   COMMAND ${rank_addresses} dead_networks)
@@ -73,7 +73,7 @@ foreach(case backend engines finetune)
 endforeach()
 set(ipv4_only /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/ipv4_only.py)
 foreach(case nodes dashboard rdt_cat)
-  gradwire_script_test(NAME e2e_ipv4_${case} TIMEOUT 180 LABELS e2e netns slow COMMAND ${ipv4_only} ${case})
+  gradwire_script_test(NAME e2e_ipv4_${case} TIMEOUT 180 LABELS e2e netns slow long COMMAND ${ipv4_only} ${case})
 endforeach()
 foreach(case tcp library netem pool pytorch script finetune)
   gradwire_script_test(NAME e2e_ipv4_${case} TIMEOUT 600 LABELS e2e netns integration COMMAND ${ipv4_only} ${case})
@@ -133,7 +133,7 @@ foreach(case advice_with_own_nodes advice_standalone advice_with_hosts advice_un
 endforeach()
 # A sanitizer would itself be the bottleneck.
 set_property(TEST e2e_monitoring_federated e2e_monitoring_bottlenecks APPEND PROPERTY LABELS slow)
-gradwire_script_test(NAME e2e_federated_example TIMEOUT 180 LABELS e2e slow
+gradwire_script_test(NAME e2e_federated_example TIMEOUT 180 LABELS e2e slow long
   COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/federated_example.py ${PROJECT_BINARY_DIR})
 foreach(case nohup cpu_quota renamed_directory)
   gradwire_script_test(NAME e2e_${case} TIMEOUT 180 LABELS e2e
@@ -171,7 +171,7 @@ foreach(case all_stopped adaptive_workers second_attempt lost_before_a_snapshot 
 endforeach()
 foreach(case firewall outbound_firewall firewall_mid_run hole_punching symmetric_nat loopback_node
     same_nat new_address relayed_ranks tcp_only)
-  gradwire_script_test(NAME e2e_reachability_${case} TIMEOUT 180 LABELS e2e
+  gradwire_script_test(NAME e2e_reachability_${case} TIMEOUT 180 LABELS e2e long
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/reachability.py ${case})
 endforeach()
 foreach(case printed_command one_way late_name_and_stay)
@@ -179,7 +179,7 @@ foreach(case printed_command one_way late_name_and_stay)
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/joining.py ${case})
 endforeach()
 foreach(case training running_job matrices_and_keys federated blocked bad_links)
-  gradwire_script_test(NAME e2e_doctor_${case} TIMEOUT 180 LABELS e2e
+  gradwire_script_test(NAME e2e_doctor_${case} TIMEOUT 180 LABELS e2e long
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/doctor.py ${case})
 endforeach()
 # These add no code paths for a sanitizer.
@@ -191,7 +191,7 @@ set_property(TEST e2e_scheduling_use_all_nodes e2e_scheduling_shares_follow_spee
 # Sanitizers cannot run under qemu-user.
 if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64" AND NOT GRADWIRE_SANITIZE)
   foreach(case training resume replay matmul)
-    gradwire_script_test(NAME e2e_mixed_cpus_${case} TIMEOUT 180 LABELS e2e
+    gradwire_script_test(NAME e2e_mixed_cpus_${case} TIMEOUT 180 LABELS e2e long
       COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/mixed_cpus.py ${case})
   endforeach()
   add_executable(cpu_choices cpu_choices.c)
@@ -201,8 +201,7 @@ if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64" AND NOT GRADWIRE_SANITIZE)
     gradwire_script_test(NAME e2e_cpu_${case} LABELS e2e
       COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/cpu_vendors.py ${case})
   endforeach()
-  gradwire_label(long e2e_cpu_hidden_features e2e_cpu_quota e2e_cpu_vendors e2e_mixed_cpus_matmul
-    e2e_mixed_cpus_replay e2e_mixed_cpus_resume)
+  gradwire_label(long e2e_cpu_hidden_features e2e_cpu_quota e2e_cpu_vendors)
 endif()
 # The second coordinator must start within the node's fixed 2.5 s timeout.
 set_property(TEST e2e_t44_restarted_coordinator PROPERTY RUN_SERIAL ON)
@@ -246,11 +245,11 @@ foreach(case resumed_twice stale_work input_changes full_disk stopped_while_prin
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/matrix_files.py ${case})
 endforeach()
 foreach(case formats choices folders ids id_columns row_numbers names missing_shards python_child)
-  gradwire_script_test(NAME e2e_record_files_${case} TIMEOUT 180 LABELS e2e
+  gradwire_script_test(NAME e2e_record_files_${case} TIMEOUT 180 LABELS e2e long
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/record_files.py ${case})
 endforeach()
 foreach(case missing_libraries training without_python saved_datasets sets)
-  gradwire_script_test(NAME e2e_stale_shards_${case} TIMEOUT 180 LABELS e2e
+  gradwire_script_test(NAME e2e_stale_shards_${case} TIMEOUT 180 LABELS e2e long
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/stale_shards.py ${case})
 endforeach()
 gradwire_script_test(NAME e2e_record_files_resumed TIMEOUT 180 LABELS e2e long
@@ -275,7 +274,7 @@ if(NOT GRADWIRE_SANITIZE)
   machine_test(little_memory long)
   foreach(case small_jobs named_limits small_memory_high stolen_buffer idle_nodes refused_node served_models
       served_photos served_tables crowded_server many_clients)
-    gradwire_script_test(NAME e2e_memory_${case} TIMEOUT 180 LABELS e2e
+    gradwire_script_test(NAME e2e_memory_${case} TIMEOUT 180 LABELS e2e long
       COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/memory_limits.py ${case})
   endforeach()
   machine_test(busy_cores serial)
@@ -284,12 +283,12 @@ if(NOT GRADWIRE_SANITIZE)
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/matrix_files.py larger_than_memory)
   gradwire_script_test(NAME e2e_matmul_b25_too_large TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/matrices.py b25_too_large)
-  gradwire_script_test(NAME e2e_b25_too_many_parameters TIMEOUT 180 LABELS e2e
+  gradwire_script_test(NAME e2e_b25_too_many_parameters TIMEOUT 180 LABELS e2e long
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/operation.py b25_too_many_parameters)
   gradwire_script_test(NAME e2e_little_ram TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/environment.py little_ram)
 endif()
-gradwire_script_test(NAME one_curve TIMEOUT 600 LABELS e2e slow
+gradwire_script_test(NAME one_curve TIMEOUT 600 LABELS e2e slow long
   COMMAND python3 ${PROJECT_SOURCE_DIR}/tools/one-curve --quick --bin ${PROJECT_BINARY_DIR}/bin)
 gradwire_script_test(NAME one_curve_faults TIMEOUT 600 LABELS e2e slow long
   COMMAND python3 ${PROJECT_SOURCE_DIR}/tools/one-curve --faults --quick
@@ -321,7 +320,7 @@ gradwire_label(long e2e_mapped_arrays_nodes_map_the_file)
 gradwire_label("long;slow" e2e_mapped_arrays_larger_than_memory)
 foreach(case targets logits scales no_false_alarms channels_last scrambled_pixels written_defaults
     single_values log_targets checkpoint_of_older_run)
-  gradwire_script_test(NAME e2e_setting_checks_${case} TIMEOUT 180 LABELS e2e
+  gradwire_script_test(NAME e2e_setting_checks_${case} TIMEOUT 180 LABELS e2e long
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/setting_checks.py ${case})
 endforeach()
 foreach(case pixels large_jpegs bad_files contrast layouts vanishing_classes tables progress cache)
@@ -329,10 +328,10 @@ foreach(case pixels large_jpegs bad_files contrast layouts vanishing_classes tab
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/photos.py ${case})
 endforeach()
 foreach(case json_rows error_cells other_formats)
-  gradwire_script_test(NAME e2e_table_formats_${case} TIMEOUT 180 LABELS e2e
+  gradwire_script_test(NAME e2e_table_formats_${case} TIMEOUT 180 LABELS e2e long
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/table_formats.py ${case})
 endforeach()
-gradwire_script_test(NAME e2e_table_formats_workbooks TIMEOUT 180 LABELS e2e pytorch
+gradwire_script_test(NAME e2e_table_formats_workbooks TIMEOUT 180 LABELS e2e integration
   COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/table_formats.py workbooks)
 
 foreach(case constants_and_ranges gaps_and_sentinels dates_and_amounts codes_and_words labels guesses on_nodes)
@@ -354,7 +353,7 @@ foreach(oracle search strategy)
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/${oracle}_oracle.py many)
 endforeach()
 foreach(case whole_columns distant_values names second_header negative_values bytes_and_floats formula_guards)
-  gradwire_script_test(NAME e2e_unusable_data_${case} TIMEOUT 180 LABELS e2e
+  gradwire_script_test(NAME e2e_unusable_data_${case} TIMEOUT 180 LABELS e2e long
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/unusable_data.py ${case})
 endforeach()
 foreach(case keys too_many_codes rare_values sorted_texts)
@@ -363,22 +362,22 @@ foreach(case keys too_many_codes rare_values sorted_texts)
 endforeach()
 foreach(case identifiers sentinels leaks formats cells passed_to_train encodings answers images several_machines
              table_parts notations)
-  gradwire_script_test(NAME e2e_remedies_${case} TIMEOUT 180 LABELS e2e
+  gradwire_script_test(NAME e2e_remedies_${case} TIMEOUT 180 LABELS e2e long
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/remedies.py ${case})
 endforeach()
 # test_robust and the other cases give the sanitizers the same code.
 set_property(TEST e2e_columns_dates_and_amounts e2e_columns_codes_and_words APPEND PROPERTY LABELS slow)
 
-gradwire_script_test(NAME e2e_engine LABELS e2e
+gradwire_script_test(NAME e2e_engine LABELS e2e long
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/engine.py blocks slow_cpu_warns bf16)
 gradwire_script_test(NAME e2e_engine_threads LABELS e2e threads
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/engine.py threads)
 foreach(case same_weights_on_nodes servers_and_federated resumes_without_the_file refusals baselines)
-  gradwire_script_test(NAME e2e_tuning_${case} TIMEOUT 180 LABELS e2e
+  gradwire_script_test(NAME e2e_tuning_${case} TIMEOUT 180 LABELS e2e long
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/tuning.py ${case})
 endforeach()
 # PyTorch would look for the installed backend in this folder's gradwire.py.
-gradwire_script_test(NAME e2e_tuning_pytorch TIMEOUT 300 LABELS e2e
+gradwire_script_test(NAME e2e_tuning_pytorch TIMEOUT 300 LABELS e2e long
   COMMAND env TORCH_DEVICE_BACKEND_AUTOLOAD=0 tests/python/with-torch -B tests/e2e/tuning_pytorch.py)
 # It adds no code paths for a sanitizer.
 set_property(TEST e2e_tuning_same_weights_on_nodes APPEND PROPERTY LABELS slow)
@@ -423,13 +422,13 @@ target_link_options(imitated_share PRIVATE -fno-sanitize=all)
 target_link_libraries(imitated_share PRIVATE ${CMAKE_DL_LIBS})
 set_target_properties(imitated_share PROPERTIES PREFIX "" LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
 foreach(case damaged_products damaged_searches damaged_packed_tiles damaged_while_running read_errors mismatches)
-  gradwire_script_test(NAME e2e_unfinished_${case} TIMEOUT 180 LABELS e2e
+  gradwire_script_test(NAME e2e_unfinished_${case} TIMEOUT 180 LABELS e2e long
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/unfinished_work.py ${case})
 endforeach()
 gradwire_script_test(NAME e2e_unfinished_disagreement TIMEOUT 180 LABELS e2e long
   COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/unfinished_work.py disagreement)
 set(shares /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/shares.py)
-gradwire_script_test(NAME e2e_shares_imitated TIMEOUT 180 LABELS e2e COMMAND ${shares})
+gradwire_script_test(NAME e2e_shares_imitated TIMEOUT 180 LABELS e2e long COMMAND ${shares})
 if(NOT GRADWIRE_SANITIZE)
   foreach(mount smb nfs)
     set(on_mount python3 ${CMAKE_CURRENT_SOURCE_DIR}/guest.py env TMPDIR=/mnt/${mount})
@@ -449,7 +448,7 @@ foreach(case during_a_run early_edits between_runs edits)
 endforeach()
 gradwire_script_test(NAME e2e_permissions_during_a_long_run LABELS e2e long COMMAND ${permissions} during_a_long_run)
 
-gradwire_script_test(NAME e2e_guides LABELS e2e netns slow TIMEOUT 180
+gradwire_script_test(NAME e2e_guides LABELS e2e netns slow long TIMEOUT 180
   COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/guides.py)
 gradwire_use_stand_in(e2e_guides ONLY)
 gradwire_script_test(NAME e2e_tutorial LABELS e2e netns slow long TIMEOUT 180
@@ -478,22 +477,10 @@ foreach(case files caches cache_settings layouts hanging_file)
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/local_operands.py ${case})
 endforeach()
 foreach(case products between_nodes)
-  gradwire_script_test(NAME e2e_packed_panels_${case} TIMEOUT 180 LABELS e2e
+  gradwire_script_test(NAME e2e_packed_panels_${case} TIMEOUT 180 LABELS e2e long
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/packed_panels.py ${case})
 endforeach()
 gradwire_label(long e2e_local_operands_cache_settings e2e_local_operands_layouts e2e_local_operands_hanging_file)
-
-# The longest cases of the built-in trainer and the matrix service.  Shorter ones of each stay in the gate.
-set_property(TEST one_curve e2e_targets_one_curve e2e_tuning_pytorch e2e_b04_any_order e2e_frozen_node_comes_back
-    e2e_no_node_left e2e_exit_6_is_resumed e2e_early_signals e2e_user_files_limits e2e_user_files_spellings
-    e2e_doctor_federated e2e_doctor_matrices_and_keys e2e_doctor_blocked e2e_monitoring_bottlenecks
-    e2e_strategies_auto_keeps_the_accuracy e2e_strategies_strategies_keep_the_accuracy e2e_packing_rounds
-    e2e_strategies_worker_state_survives e2e_scheduling_straggler_between_steps e2e_federated_example
-    e2e_matmul_small_shapes e2e_matmul_a_frozen_node e2e_matmul_no_node_left
-    e2e_monitoring_federated e2e_doctor_training e2e_no_node_left_at_once e2e_b09_scale
-    e2e_augmented_images_are_one_curve e2e_scheduling_use_all_nodes e2e_scheduling_slow_to_prepare
-    e2e_columns_dates_and_amounts e2e_columns_codes_and_words
-  APPEND PROPERTY LABELS long)
 
 gradwire_label("quick;node/" e2e_quickstart)
 gradwire_label(quick e2e_json_lines e2e_usage e2e_launch_runs_once e2e_user_files_init_and_predict)
@@ -511,44 +498,43 @@ foreach(case rare_data few_samples stored_rules divergence divergence_on_nodes e
 endforeach()
 
 # The gate has shorter tests of the same code.
-gradwire_label(long e2e_auto_divergence e2e_auto_rare_data e2e_auto_switch_refusals
-  e2e_auto_switch_without_checkpoint e2e_b05_too_few_nodes e2e_b07_averaging e2e_closing_changing_nodes
-  e2e_closing_parts_add_up e2e_damaged e2e_doctor_bad_links e2e_engine e2e_evaluation
-  e2e_exchange_codec_reductions e2e_handover_lost_before_a_snapshot e2e_handover_second_attempt e2e_installed
-  e2e_ipv4_dashboard e2e_ipv4_nodes e2e_large_tables_rare_values e2e_large_tables_sorted_texts
-  e2e_large_tables_too_many_codes e2e_launch_local_host e2e_launch_matrices e2e_launch_pods
-  e2e_local_operands_caches e2e_local_operands_files e2e_machine_old_coordinator
-  e2e_mapped_arrays_same_results e2e_matmul_against_numpy e2e_matmul_headers e2e_matmul_long_runs
-  e2e_matmul_narrow_types e2e_matmul_other_formats e2e_matmul_remounted e2e_matmul_small_integers
-  e2e_matmul_storage e2e_matmul_symmetric e2e_matmul_table_mistakes e2e_monitoring_metrics_and_drain
-  e2e_nearest_duplicates e2e_nearest_far_from_the_origin e2e_nearest_files e2e_nearest_ties
-  e2e_packed_panels_products e2e_packing_gradients e2e_photos_cache e2e_photos_contrast e2e_photos_large_jpegs
-  e2e_photos_layouts e2e_photos_progress e2e_photos_tables e2e_photos_vanishing_classes e2e_rank_library
-  e2e_rank_listed_addresses e2e_rank_named_addresses e2e_reachability_firewall_mid_run
-  e2e_reachability_hole_punching e2e_reachability_loopback_node e2e_reachability_new_address
-  e2e_reachability_outbound_firewall e2e_reachability_relayed_ranks e2e_reachability_same_nat
-  e2e_reachability_symmetric_nat e2e_record_files_folders e2e_record_files_formats e2e_record_files_id_columns
-  e2e_record_files_ids e2e_record_files_missing_shards e2e_record_files_names e2e_record_files_row_numbers
-  e2e_recorded e2e_recovery_all_nodes_lost e2e_remedies_answers e2e_remedies_encodings
-  e2e_remedies_identifiers e2e_remedies_images e2e_remedies_notations e2e_remedies_passed_to_train
-  e2e_remedies_sentinels e2e_remedies_several_machines e2e_remedies_table_parts e2e_repeats_answers
-  e2e_resume_refuses e2e_scheduling_straggler e2e_setting_checks_channels_last
-  e2e_setting_checks_checkpoint_of_older_run e2e_setting_checks_log_targets e2e_setting_checks_no_false_alarms
-  e2e_setting_checks_scales e2e_setting_checks_scrambled_pixels e2e_setting_checks_single_values
-  e2e_setting_checks_targets e2e_setting_checks_written_defaults e2e_several_addresses e2e_shares_imitated
-  e2e_stale_shards_missing_libraries e2e_stale_shards_saved_datasets e2e_stale_shards_sets
-  e2e_stale_shards_without_python e2e_staying_changed_data e2e_staying_taken_port
-  e2e_storage_pauses_and_continues e2e_strategies_defaults_of_workers e2e_strategies_stale_gradients
-  e2e_strategies_stop_resume_replay e2e_table_formats_json_rows e2e_tuning_baselines e2e_tuning_refusals
-  e2e_tuning_same_weights_on_nodes e2e_tuning_servers_and_federated e2e_unfinished_damaged_packed_tiles
-  e2e_unfinished_damaged_products e2e_unfinished_damaged_searches e2e_unfinished_damaged_while_running
-  e2e_unfinished_read_errors e2e_unusable_data_bytes_and_floats e2e_unusable_data_distant_values
-  e2e_unusable_data_formula_guards e2e_unusable_data_negative_values e2e_unusable_data_second_header
-  e2e_unusable_data_whole_columns e2e_user_files_columns_by_name e2e_user_files_matmul
-  e2e_user_files_nodes_and_resume)
+gradwire_label(long e2e_augmented_images_are_one_curve e2e_auto_divergence e2e_auto_divergence_on_nodes
+  e2e_auto_rare_data e2e_auto_switch_refusals e2e_auto_switch_without_checkpoint
+  e2e_averaging_costs_fewer_bytes e2e_b03_resumed e2e_b03_stops_early e2e_b04_any_order e2e_b05_too_few_nodes
+  e2e_b07_averaging e2e_b07_prime_samples e2e_b08_b17_unequal_shares e2e_b09_scale e2e_b10_evaluation
+  e2e_b11_resume_other_n e2e_b15_dropout e2e_b19_bad_configs e2e_closing_changing_nodes
+  e2e_closing_parts_add_up e2e_columns_codes_and_words e2e_columns_constants_and_ranges
+  e2e_columns_dates_and_amounts e2e_columns_gaps_and_sentinels e2e_columns_guesses e2e_columns_on_nodes
+  e2e_damaged e2e_evaluation e2e_exchange_codec_reductions e2e_exchange_large_samples e2e_exchange_ring
+  e2e_exchange_shared_memory e2e_exit_6_is_resumed e2e_formats_are_one_curve e2e_frozen_node_comes_back
+  e2e_handover_lost_before_a_snapshot e2e_handover_second_attempt e2e_joining_printed_command
+  e2e_large_tables_rare_values e2e_large_tables_sorted_texts e2e_large_tables_too_many_codes
+  e2e_launch_resumes e2e_local_operands_caches e2e_local_operands_files e2e_machine_old_coordinator
+  e2e_mapped_arrays_same_results e2e_matmul_a_frozen_node e2e_matmul_a_late_node_helps
+  e2e_matmul_against_numpy e2e_matmul_b22_output e2e_matmul_element_wise e2e_matmul_headers
+  e2e_matmul_long_runs e2e_matmul_narrow_types e2e_matmul_no_node_left e2e_matmul_other_formats
+  e2e_matmul_private_copies e2e_matmul_remounted e2e_matmul_search_options e2e_matmul_small_integers
+  e2e_matmul_small_shapes e2e_matmul_stopped_early e2e_matmul_storage e2e_matmul_symmetric
+  e2e_matmul_table_mistakes e2e_misread_tables_dates_and_units e2e_misread_tables_large_numbers
+  e2e_misread_tables_markers e2e_misread_tables_spellings e2e_misread_tables_subtotals
+  e2e_monitoring_bottlenecks e2e_monitoring_federated e2e_monitoring_metrics_and_drain e2e_nearest_bad_values
+  e2e_nearest_duplicates e2e_nearest_far_from_the_origin e2e_nearest_files e2e_nearest_metrics
+  e2e_nearest_ties e2e_no_node_left e2e_no_node_left_at_once e2e_packing_gradients e2e_packing_rounds
+  e2e_permissions_between_runs e2e_permissions_early_edits e2e_permissions_edits e2e_photos_bad_files
+  e2e_photos_cache e2e_photos_contrast e2e_photos_large_jpegs e2e_photos_layouts e2e_photos_progress
+  e2e_photos_tables e2e_photos_vanishing_classes e2e_recorded e2e_recovery_all_nodes_lost
+  e2e_recovery_from_nodes_early_stopping e2e_recovery_from_nodes_local e2e_renamed_directory
+  e2e_repeats_answers e2e_repeats_text_and_options e2e_rerun_changed_inputs e2e_rerun_local_crash
+  e2e_rerun_other_directory e2e_rerun_printed_options e2e_resume_refuses e2e_scheduling_slow_to_prepare
+  e2e_scheduling_straggler e2e_scheduling_straggler_between_steps e2e_scheduling_use_all_nodes
+  e2e_several_addresses e2e_staying_changed_data e2e_staying_taken_port e2e_storage_checkpoints_by_time
+  e2e_storage_pauses_and_continues e2e_strategies_auto_keeps_the_accuracy e2e_strategies_defaults_of_workers
+  e2e_strategies_refusals e2e_strategies_stale_gradients e2e_strategies_stop_resume_replay
+  e2e_strategies_strategies_keep_the_accuracy e2e_strategies_worker_state_survives e2e_targets_one_curve
+  e2e_user_files_columns_by_name e2e_user_files_dtypes e2e_user_files_images e2e_user_files_limits
+  e2e_user_files_matmul e2e_user_files_nodes_and_resume e2e_user_files_preprocessing e2e_user_files_spellings
+  e2e_user_files_state_dicts e2e_user_files_warnings)
 if(NOT GRADWIRE_SANITIZE)
-  gradwire_label(long e2e_b25_too_many_parameters e2e_machine_address_space e2e_machine_chosen_threads
-    e2e_machine_predictions e2e_machine_without_ipv6 e2e_memory_crowded_server e2e_memory_idle_nodes
-    e2e_memory_many_clients e2e_memory_refused_node e2e_memory_served_models e2e_memory_served_photos
-    e2e_memory_served_tables e2e_memory_small_jobs e2e_memory_small_memory_high e2e_memory_stolen_buffer)
+  gradwire_label(long e2e_machine_address_space e2e_machine_chosen_threads e2e_machine_predictions
+    e2e_machine_training e2e_machine_without_ipv6)
 endif()

@@ -1,13 +1,11 @@
 # SPDX-License-Identifier: MIT
+# These stand for ranks on different machines.  The first two also run through shared memory.
 foreach(part operations groups)
   gradwire_test(NAME test_lib_${part} SOURCES test_${part}.c ranks.c LIBS gradwire
-    LABELS lib threads e2e TIMEOUT 180)
+    ENVIRONMENT GRADWIRE_SHARED_MEMORY=off LABELS lib threads e2e TIMEOUT 180)
 endforeach()
 gradwire_test(NAME test_lib_stripes SOURCES test_stripes.c ranks.c LIBS gradwire_objects
-  LABELS lib threads e2e TIMEOUT 180)
-# These stand for ranks on different machines.  The first two also run through shared memory.
-set_property(TEST test_lib_operations test_lib_groups test_lib_stripes
-  APPEND PROPERTY ENVIRONMENT GRADWIRE_SHARED_MEMORY=off)
+  ENVIRONMENT GRADWIRE_SHARED_MEMORY=off LABELS lib threads e2e long TIMEOUT 180)
 foreach(part operations groups)
   gradwire_program_test(NAME test_lib_${part}_shared PROGRAM test_lib_${part}
     LABELS lib threads e2e long TIMEOUT 180)
@@ -43,9 +41,9 @@ if(NOT CMAKE_CROSSCOMPILING)
     COMMAND python3 tests/lib/interfaces.py $<TARGET_FILE:interfaces_rank>)
 endif()
 if(NOT GRADWIRE_SANITIZE AND NOT CMAKE_CROSSCOMPILING)
-  gradwire_script_test(NAME lib_installed LABELS lib e2e TIMEOUT 180
+  gradwire_script_test(NAME lib_installed LABELS lib e2e long TIMEOUT 180
     COMMAND python3 tests/lib/installed.py ${PROJECT_BINARY_DIR}/lib)
 endif()
 
 # The gate has shorter tests of the same code.
-gradwire_label(long test_lib_stripes)
+gradwire_label(long test_lib_members)

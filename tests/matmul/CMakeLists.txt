@@ -71,11 +71,11 @@ target_link_options(matmul_model INTERFACE
 add_executable(sim_matmul_model model/main.c)
 target_link_libraries(sim_matmul_model PRIVATE matmul_model gradwire_options)
 set_target_properties(sim_matmul_model PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
-gradwire_test(NAME test_many_nodes SOURCES test_many_nodes.c LIBS matmul_model LABELS sim heavy TIMEOUT 300)
+gradwire_test(NAME test_many_nodes SOURCES test_many_nodes.c LIBS matmul_model LABELS sim heavy long TIMEOUT 300)
 gradwire_test(NAME test_card_nodes SOURCES test_card_nodes.c LIBS matmul_model LABELS sim long TIMEOUT 300)
-gradwire_test(NAME test_working_memory SOURCES test_working_memory.c LIBS matmul_model LABELS sim heavy TIMEOUT 300)
-gradwire_test(NAME test_cached_scaling SOURCES test_cached_scaling.c LIBS matmul_model LABELS sim heavy TIMEOUT 300)
+gradwire_test(NAME test_working_memory SOURCES test_working_memory.c LIBS matmul_model LABELS sim heavy long TIMEOUT 300)
+gradwire_test(NAME test_cached_scaling SOURCES test_cached_scaling.c LIBS matmul_model LABELS sim heavy long TIMEOUT 300)
 gradwire_script_test(NAME sim_many_nodes_all_products COMMAND test_many_nodes all LABELS sim long TIMEOUT 900)
 
 # The gate has shorter tests of the same code.
-gradwire_label(long test_bound_seeds test_cached_scaling test_cluster_search_large test_working_memory)
+gradwire_label(long test_bound_seeds test_cluster_search_large)

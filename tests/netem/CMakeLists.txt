@@ -9,11 +9,11 @@ gradwire_test(NAME test_medium SOURCES test_medium.c ${PROJECT_SOURCE_DIR}/tools
   LIBS rdt::rdt LABELS netem)
 target_compile_definitions(test_medium PRIVATE _GNU_SOURCE)
 gradwire_test(NAME test_net_record SOURCES test_record.c LIBS netem_record rdt::rdt m LABELS netem)
-gradwire_script_test(NAME netem_trace_tables LABELS netem
+gradwire_script_test(NAME netem_trace_tables LABELS netem long
   COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/trace_tables.py)
-gradwire_script_test(NAME netem_stations LABELS netns TIMEOUT 120
+gradwire_script_test(NAME netem_stations LABELS netns long TIMEOUT 120
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/stations.py ${PROJECT_BINARY_DIR})
-gradwire_script_test(NAME netem_zones LABELS netns TIMEOUT 120
+gradwire_script_test(NAME netem_zones LABELS netns long TIMEOUT 120
   COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/shared_links.py ${PROJECT_BINARY_DIR}
   paths_and_changes)
 gradwire_script_test(NAME netem_zone_options LABELS netns slow long TIMEOUT 120
@@ -52,15 +52,15 @@ foreach(case late record_and_replay compare_with_model)
     COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/varying.py ${PROJECT_BINARY_DIR} ${case})
 endforeach()
 foreach(case traces refusals plots record_interrupted record_unanswered)
-  gradwire_script_test(NAME netem_${case} LABELS netns slow TIMEOUT 120
+  gradwire_script_test(NAME netem_${case} LABELS netns slow long TIMEOUT 120
     COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/varying.py ${PROJECT_BINARY_DIR} ${case})
 endforeach()
 foreach(case captures capture_repairs capture_over_tcp capture_failures)
-  gradwire_script_test(NAME netem_${case} LABELS netns slow TIMEOUT 120
+  gradwire_script_test(NAME netem_${case} LABELS netns slow long TIMEOUT 120
     COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/captures.py ${PROJECT_BINARY_DIR} ${case})
 endforeach()
 foreach(case study_of_commands study_of_commands_continues)
-  gradwire_script_test(NAME netem_${case} LABELS netns slow TIMEOUT 120
+  gradwire_script_test(NAME netem_${case} LABELS netns slow long TIMEOUT 120
     COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/command_study.py ${PROJECT_BINARY_DIR} ${case})
 endforeach()
 foreach(case study_refusals study_compares study_keeps_finished_runs
@@ -85,10 +85,8 @@ gradwire_script_test(NAME netem_real_kernel LABELS integration TIMEOUT 600
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/real_kernel.py ${PROJECT_BINARY_DIR})
 
 # The gate has shorter tests of the same code.
-gradwire_label(long netem_bad_usage netem_capture_failures netem_capture_over_tcp netem_capture_repairs
-  netem_captures netem_crash netem_daemons_end netem_fractions_warn netem_kernel_topology
-  netem_marks_need_our_engine netem_not_ours netem_plots netem_record_interrupted netem_record_unanswered
-  netem_refusals netem_run_in_a_terminal netem_run_interrupted netem_run_killed netem_run_shows_output
-  netem_set_command netem_study_of_commands netem_study_of_commands_continues netem_study_of_different_weights
-  netem_t05_narrow_path netem_trace_tables netem_traces netem_two_at_once netem_up_exec_down
-  netem_without_programs netem_without_rights netem_zones)
+gradwire_label(long netem_bad_usage netem_crash netem_daemons_end netem_fractions_warn netem_kernel_topology
+  netem_loss_counts netem_marks_need_our_engine netem_not_ours netem_product netem_run_in_a_terminal
+  netem_run_interrupted netem_run_killed netem_run_shows_output netem_run_to_the_end netem_set_command
+  netem_set_links netem_study netem_study_of_different_weights netem_t05_narrow_path netem_two_at_once
+  netem_up_exec_down netem_without_programs netem_without_rights)

@@ -20,7 +20,7 @@ target_compile_definitions(serve_client PRIVATE _GNU_SOURCE)
 add_dependencies(tests_with_threads serve_client)
 
 # Debian's Pillow belongs to /usr/bin/python3.
-gradwire_script_test(NAME serve_files TIMEOUT 300 LABELS serve e2e
+gradwire_script_test(NAME serve_files TIMEOUT 300 LABELS serve e2e long
   COMMAND /usr/bin/python3 -B tests/serve/files.py files)
 serve_test(clients c_client threads)
 serve_test(operating status_drain_stop threads)
@@ -92,15 +92,20 @@ if(NOT GRADWIRE_SANITIZE)
 endif()
 
 # The gate has shorter tests of the same code.
-gradwire_label(long serve_failures_and_reloads serve_queue_and_drain serve_shared_layers)
+gradwire_label(long serve_c_client serve_failures_and_reloads serve_images serve_queue_and_drain
+  serve_shared_layers serve_status_drain_stop serve_switched_during_load)
 if(NOT GRADWIRE_SANITIZE)
-  gradwire_label(long serve_bands serve_best_of_few_rows serve_broadcasts_are_not_copied serve_ctrl_c
-    serve_later_address_limits serve_later_signal_handlers serve_matrices_share_the_budget
-    serve_memmap_layouts serve_memmaps_in_long_runs serve_memmaps_stay_on_disk serve_memmaps_that_shrink
+  gradwire_label(long serve_bad_values_among_few_rows serve_bands serve_best_of_few_rows
+    serve_bits_of_the_command serve_broadcasts_are_not_copied serve_caching serve_ctrl_c serve_few_rows
+    serve_few_values serve_forked_workers serve_later_address_limits serve_later_signal_handlers
+    serve_local_nodes_leave_memory_for_matrices serve_matrices_share_the_budget serve_memmap_layouts
+    serve_memmaps_in_long_runs serve_memmaps_stay_on_disk serve_memmaps_that_change serve_memmaps_that_shrink
     serve_models_share_a_later_cgroup_limit serve_nearest_cached_corpus serve_nearest_like_the_command
-    serve_nearest_repeats serve_no_copy_and_no_process serve_nodes_read_in_long_runs serve_numpy_network
-    serve_operands_under_ulimit serve_own_service_dies serve_own_service_forks serve_own_service_progress
-    serve_own_service_signals serve_panels_for_nodes_in_long_runs serve_random_broadcasts
-    serve_searches_without_their_device serve_service_distrusts_node_files serve_service_fills_node_caches
-    serve_small_integers serve_symmetric_products serve_thin_shapes_with_each_kernel serve_threads_and_forks)
+    serve_nearest_repeats serve_no_copy_and_no_process serve_nodes_read_in_long_runs
+    serve_numpy_functions_and_restarts serve_numpy_network serve_operands_under_ulimit
+    serve_other_blas_is_left_alone serve_own_service_calls serve_own_service_dies serve_own_service_forks
+    serve_own_service_progress serve_own_service_signals serve_panels_for_nodes_in_long_runs
+    serve_random_broadcasts serve_searches_without_their_device serve_service_distrusts_node_files
+    serve_service_fills_node_caches serve_small_integers serve_small_stack serve_stored_types
+    serve_symmetric_products serve_thin_shapes_with_each_kernel serve_threads_and_forks serve_whole_models)
 endif()

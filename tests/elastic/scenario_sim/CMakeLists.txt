@@ -13,7 +13,7 @@ target_link_options(sim_scenarios PRIVATE LINKER:--wrap=rotated_encode,--wrap=ro
 set_target_properties(sim_scenarios PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
 
 if(NOT CMAKE_CROSSCOMPILING)
-  gradwire_script_test(NAME sim_scenarios_self LABELS sim TIMEOUT 300
+  gradwire_script_test(NAME sim_scenarios_self LABELS sim long TIMEOUT 300
     COMMAND python3 tests/elastic/scenario_sim/test_simulator.py $<TARGET_FILE:sim_scenarios>)
 endif()
 set(shards 4)
