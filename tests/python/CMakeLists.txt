@@ -87,13 +87,6 @@ gradwire_label(long python_binary_frames python_builtin_commands python_ignore p
 gradwire_label("quick;lib/" python_group)
 gradwire_label(quick python_phases python_hosting_sim python_fuzz_join python_fuzz_eval)
 
-if(EXISTS "$ENV{GRADWIRE_PYTHON}" AND NOT CMAKE_CROSSCOMPILING)
-  add_custom_command(OUTPUT standin.stamp DEPENDS standin.h standin.cpp standin_kernels.cpp standin.py
-    COMMAND env GRADWIRE_BIN=${PROJECT_BINARY_DIR}/bin $ENV{GRADWIRE_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/standin.py
-    COMMAND ${CMAKE_COMMAND} -E touch standin.stamp)
-  add_custom_target(standin ALL DEPENDS standin.stamp)
-endif()
-
 set(with_torch ${with_package} tests/python/with-torch)
 
 gradwire_script_test(NAME python_shares_imitated LABELS python e2e long TIMEOUT 180

@@ -2,7 +2,7 @@
 """Importing this adds the accelerator "standin" of standin.cpp to PyTorch. Import it before any backward pass.
 
 It has one card, unless standin_cards.py has described others. The functions here act on the current card.
-The build compiles it for GRADWIRE_PYTHON. With a different PyTorch, the first import does.
+The first import with each release of PyTorch compiles it.
 """
 import contextlib
 import ctypes
