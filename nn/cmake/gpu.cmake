@@ -46,7 +46,7 @@ function(nn_compile_ptx source output)
       -Xclang -fconvergent-functions -Xclang -fdenormal-fp-math-f32=${subnormals}
       -ffp-contract=off -fno-math-errno -fno-strict-aliasing
       -mllvm -pragma-unroll-threshold=1000000 -Werror=implicit-function-declaration
-      --cuda-path=/dev/null -MD -MT ${output} -MF ${output}.d -S ${source} -o ${output}
+      --cuda-path=/dev/null -MD -MQ ${output} -MF ${output}.d -S ${source} -o ${output}
     DEPENDS ${source}
     DEPFILE ${output}.d
     VERBATIM)
@@ -58,7 +58,7 @@ function(nn_preprocess_for_opencl source output)
   separate_arguments(compiler_arguments UNIX_COMMAND "${CMAKE_C_COMPILER_ARG1}")
   add_custom_command(OUTPUT ${output}
     COMMAND ${CMAKE_C_COMPILER} ${compiler_arguments} -std=c17 -E -P -undef -nostdinc
-      -D__OPENCL_VERSION__=120 -Dkernel=kernel_ -MD -MT ${output} -MF ${output}.d
+      -D__OPENCL_VERSION__=120 -Dkernel=kernel_ -MD -MQ ${output} -MF ${output}.d
       ${source} -o ${output}
     DEPENDS ${source}
     DEPFILE ${output}.d
