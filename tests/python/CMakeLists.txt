@@ -219,8 +219,10 @@ set_tests_properties(python_finetune_gpu_short python_finetune_gpu python_instal
 
 gradwire_script_test(NAME python_join_network LABELS python integration long e2e TIMEOUT 600
   COMMAND ${with_torch} tests/python/test_join_network.py)
-gradwire_script_test(NAME python_pretrained_trainer LABELS python integration long TIMEOUT 900
-  COMMAND ${with_torch} tests/python/pretrained_trainer.py)
+foreach(part 1 2)
+  gradwire_script_test(NAME python_pretrained_trainer_${part} LABELS python integration long TIMEOUT 900
+    COMMAND ${with_torch} tests/python/some_cases.py --part ${part}/2 tests/python/pretrained_trainer.py)
+endforeach()
 gradwire_script_test(NAME python_join_4_bits LABELS python integration long e2e TIMEOUT 400
   COMMAND ${with_torch} tests/python/test_join_4_bits.py)
 gradwire_script_test(NAME python_project_killed_host LABELS python integration long e2e TIMEOUT 400
