@@ -24,7 +24,7 @@ pieces_of() {
     for stage; do
         if [ -n "${tests_of[$stage]:-}" ]; then
             read -r preset selections <<<"${tests_of[$stage]}"
-            [ "$preset" = release ] || cmake --preset "$preset" >/dev/null || return
+            [ "$preset" = release ] || configure "$preset"
             for selection in $selections; do
                 python3 tools/passes.py names "$(build_dir "$preset")" "$selection" | sed "s,^,$stage/," || return
             done

@@ -35,7 +35,7 @@ trap clean_up EXIT
 
 # CMake keeps these settings, so every stage compiles the same objects, and ccache can share them.
 prepare_release_build() {
-    cmake --preset release -DGRADWIRE_WERROR=ON -DCMAKE_C_COMPILER_LAUNCHER=ccache >/dev/null
+    configure release -DGRADWIRE_WERROR=ON -DCMAKE_C_COMPILER_LAUNCHER=ccache
     # The tests write no bytecode, so each of their processes would compile these again.
     python3 -m compileall -q python/gradwire
     python3 -m compileall -q -l tests/{compat,dashboard,e2e,netem,python,serve} tools/netem

@@ -22,6 +22,7 @@ halves=$((2 * jobs))
 # The Python environment that tools/test-env makes.
 # shellcheck disable=SC2034
 test_env=$PWD/build/env
+source_folders=(rdt nn cluster lib train blocks python/native coordinator node tests tools)
 
 # ccache keeps its objects in the home folder.  With relative paths, all clones share them.
 export CCACHE_BASEDIR=$PWD CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
@@ -153,15 +154,31 @@ make_venv() {
     die "found no Python 3.11 or later with the venv module"
 }
 
-# build PRESET [CMAKE_OPTION...]: configures when needed and builds the targets in $goal, or all;
-# release lands in build/, the others in build/PRESET.
+# renew_backdated_files: ninja compares times of modification, which `rsync -a`, tar and `cp -p` set
+# back.  So this touches each file that has arrived in that way since the last call.
+renew_backdated_files() {
+    local stamp=build/sources-checked since=()
+    [ ! -e $stamp ] || since=(-cnewer "$stamp")
+    if [ -e build/build.ninja ] || [ -e $stamp ]; then
+        { find CMakeLists.txt cmake packaging "${source_folders[@]}" -type f "${since[@]}" -printf '%T@ %C@ %p\n' || true; } |
+            awk '$1 "" != $2 "" { print substr($0, length($1 $2) + 3) }' | xargs -r -d '\n' touch || return
+    fi
+    touch $stamp
+}
+
+# configure PRESET [CMAKE_OPTION...]: release lands in build/, the others in build/PRESET.
+configure() {
+    if ! { mkdir -p build && renew_backdated_files && cmake --preset "$@" >/dev/null; }; then
+        die "cannot configure $(build_dir "$1")/.  If it is from a different place or user, delete it first"
+    fi
+}
+
+# build PRESET [CMAKE_OPTION...]: configures it, and builds the targets in $goal, or all.
 build() {
-    local preset=$1
-    shift
-    say "building $preset"
-    cmake --preset "$preset" "$@" >/dev/null
+    say "building $1"
+    configure "$@"
     # shellcheck disable=SC2086 # a list of names
-    cmake --build --preset "$preset" -j "$jobs" --target ${goal:-all}
+    cmake --build --preset "$1" -j "$jobs" --target ${goal:-all}
 }
 
 # build_programs TARGET...: builds them in build/, which needs no package of the tests.  It leaves
@@ -183,5 +200,5 @@ part_of() {
 
 # sources: every C file of the tree, one a line.
 sources() {
-    find rdt nn cluster lib train blocks python/native coordinator node tests tools -name '*.[ch]' -not -path '*/build*/*' | sort
+    find "${source_folders[@]}" -name '*.[ch]' -not -path '*/build*/*' | sort
 }

@@ -32,6 +32,7 @@ gradwire_script_test(NAME check_supervise LABELS checks long
 gradwire_script_test(NAME check_full_suite LABELS checks long
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/full-suite ${PROJECT_BINARY_DIR})
 gradwire_script_test(NAME check_divided_cases LABELS checks long COMMAND python3 tests/checks/divided_cases.py)
+gradwire_script_test(NAME check_shared_build LABELS checks long COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/shared-build)
 gradwire_script_test(NAME check_usage LABELS checks quick COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/usage)
 gradwire_script_test(NAME check_cycles_tool LABELS checks long
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/cycles_tool.py)
