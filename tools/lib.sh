@@ -24,8 +24,10 @@ halves=$((2 * jobs))
 test_env=$PWD/build/env
 source_folders=(rdt nn cluster lib train blocks python/native coordinator node tests tools)
 
-# ccache keeps its objects in the home folder.  With relative paths, all clones share them.
+# ccache keeps its objects in the home folder.  With relative paths, all clones share them.  It cannot
+# rewrite a path that make would escape, and a clone would then depend on the files of a different one.
 export CCACHE_BASEDIR=$PWD CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
+[[ $PWD =~ ^[[:alnum:]/._+-]+$ ]] || unset CCACHE_BASEDIR
 ! command -v ccache >/dev/null || export CMAKE_C_COMPILER_LAUNCHER=ccache
 
 say() { printf '== %s\n' "$*" >&2; }
