@@ -93,11 +93,11 @@ run_whole() {
 
 # batches: joins the lines of with_results into a line of names for each batch of tests, which run
 # side by side in ctest's order.  Only neighbours with the same result and day are joined, so that the
-# order of the lines still decides.  ctest ignores the end of a pattern of over about 850 names.
+# order of the lines still decides.  The size of a batch is limited, because that of ctest's patterns is.
 batches() {
     awk -v joined=" ${!tests_of[*]} " '
         { stage = $1; sub("/.*", "", stage)
-          key = index(joined, " " stage " ") ? stage " " $2 " " substr($4, 1, 10) " " int(NR / 500) : NR
+          key = index(joined, " " stage " ") ? stage " " $2 " " substr($4, 1, 10) " " int(NR / 1000) : NR
           printf "%s%s ", (NR > 1 && key != last_key ? "\n" : ""), $1
           last_key = key }
         END { if (NR) print "" }'

@@ -7,7 +7,7 @@
 # A line for each piece: its name, `passed` or `failed`, the commit, the time in UTC and the seconds.
 record=.ci/passed
 manual_paths=(docs '*.md')
-# A piece that takes longer must be divided.  This does not fail it, because machines differ.
+# A piece that takes longer once it is built must be divided.  This does not fail it, because machines differ.
 piece_limit_s=600
 
 # clean_commit: prints the commit of the tree, or nothing if more than the record differs from it.
@@ -73,7 +73,7 @@ show_record() {
           if ($2 == "new") new[stage]++
           if ($2 == "passed" && (!oldest[stage] || $4 < oldest[stage])) oldest[stage] = $4
           if ($2 == "failed") remarks = remarks sprintf("%s failed at %s\n", $1, $3)
-          if ($5 > limit) remarks = remarks sprintf("%s took %d s; divide it into pieces of at most %d\n", $1, $5, limit) }
+          if ($5 > limit) remarks = remarks sprintf("%s took %d s; divide it if it takes over %d s once it is built\n", $1, $5, limit) }
         END { print "stage           pieces  count  never run  oldest pass"
               for (i = 1; i <= stage_count; i++) {
                   stage = stages[i]

@@ -85,7 +85,7 @@ run_pass() {
     : >"$GRADWIRE_TEST_TIMES"
     say "pass $1"
     time "pass_$1"
-    LC_ALL=C sort -rn "$GRADWIRE_TEST_TIMES" | LC_ALL=C awk '
+    sed '/ -1$/d' "$GRADWIRE_TEST_TIMES" | LC_ALL=C sort -rn | LC_ALL=C awk '
         NR == 1  { print "     CPU  elapsed  the longest tests" }
         NR <= 20 { printf "%6.1f s %6.1f s  %s\n", $1, $2, $3 }
                  { total += $1 }
