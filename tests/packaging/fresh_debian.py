@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: MIT
 """The README's installation and first example, on a minimal Debian 12 that debootstrap makes. Needs root and 12 GB.
 
-A user with sudo installs the working tree, and fine-tunes a tiny model. Root then repeats the installation.
+A user with sudo installs the working tree, fine-tunes a tiny model, and repeats the installation.
+containers.py installs as root, in a separate build.
 """
 import json
 import os
@@ -87,7 +88,7 @@ def check_update(root, checkout):
     other = Path(f"{root}{PREFIX}/bin/gradwire-node")
     other.unlink()
     other.write_text("other")
-    run(root, "root", "tools/install", "--prefix", "../.local", "--unlocked")
+    run(root, "user", "tools/install", "--prefix", "../.local", "--unlocked")
     run(root, "user", f"{PREFIX}/lib/gradwire-env/bin/python", "-c", "import gradwire.added")
     run(root, "user", f"{PREFIX}/bin/gradwire-coordinator", "--version")
     assert other.read_text() == "other"
