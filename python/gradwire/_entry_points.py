@@ -35,7 +35,7 @@ def _create_process_group(options: Any, _backend_options: Any) -> Any:
     group = ProcessGroup(options.store, options.group_rank, options.group_size, options.timeout,
                          connect=shared or not getattr(options, "enable_reconfigure", False))
     if can_share:
-        from .torch._device_backend import DeviceBackend, NamedBackend
+        from .torch._backend._device_backend import DeviceBackend, NamedBackend
 
         if shared:
             return DeviceBackend(group)

@@ -12,7 +12,8 @@ from unittest import mock
 
 import gradwire.torch
 import torch
-from gradwire.torch import _cutting, _staged_calls, _staging
+from gradwire.torch import _staging
+from gradwire.torch._backend import _cutting, _staged_calls
 from test_torch import BATCHES, TIMEOUT, network, on_ranks, train
 from torch import distributed as dist
 from torch.distributed.algorithms.ddp_comm_hooks import default_hooks

@@ -15,7 +15,7 @@ from children import Child, forked
 from elastic_case import GroupCase
 from gradwire import Error, InputError, NumericError
 from gradwire.torch import Elastic
-from gradwire.torch.elastic import _leftovers, _trials
+from gradwire.torch.elastic._checks import _leftovers, _trials
 from gradwire.torch.elastic._fingerprints import Sampler, are_finite, fingerprints
 from gradwire.torch.elastic._replica import Replica
 from gradwire.torch.elastic._unread import EvenTimes

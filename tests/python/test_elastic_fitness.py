@@ -9,7 +9,7 @@ from unittest import mock
 
 import torch
 from gradwire.torch._update import Update
-from gradwire.torch.elastic._fitness import Fitness
+from gradwire.torch.elastic._rounds._fitness import Fitness
 from gradwire._elastic._member import Verdict
 from gradwire.torch.elastic._replica import Replica
 from torch import nn, optim

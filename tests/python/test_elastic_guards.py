@@ -15,7 +15,7 @@ from children import Child, forked
 from elastic_case import SLOW_FOR_FLOATS, GroupCase
 from gradwire import InputError
 from gradwire.torch import Elastic
-from gradwire.torch.elastic._findings import Findings
+from gradwire.torch.elastic._checks._findings import Findings
 from torch import nn
 from torch.testing import assert_close
 

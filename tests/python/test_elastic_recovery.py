@@ -16,7 +16,7 @@ from elastic_case import GroupCase
 from gradwire._native import program
 from gradwire.errors import NumericError
 from gradwire.torch import Elastic
-from gradwire.torch.elastic._objectives import Objectives
+from gradwire.torch.elastic._rounds._objectives import Objectives
 from torch import nn
 from torch.nn import functional
 from torch.testing import assert_close

@@ -165,7 +165,7 @@ class Counts(Case):
                 run.step()
         late = TensorDataset(TOKENS, WHOLE.tensors[1].where(torch.arange(18)[:, None] != 7, LABELS))  # beyond the trial
         with (
-            mock.patch("gradwire.torch.elastic._trials._TRIED_SAMPLES", 2),
+            mock.patch("gradwire.torch.elastic._checks._trials._TRIED_SAMPLES", 2),
             self.assertRaisesRegex(InputError, "needs a count="),
             Elastic(model, sgd(model), checkpoint=False) as run,
         ):

@@ -18,7 +18,7 @@ from gradwire.torch._lm._adapter import default_lora
 from gradwire._elastic._loops import Loops
 from gradwire._elastic._member import Member
 from gradwire.torch.elastic._migration import upgrade_checkpoint
-from gradwire.torch.elastic._run_length import planned_steps
+from gradwire.torch.elastic._rounds._run_length import planned_steps
 from gradwire.torch.elastic._session import Session
 from gradwire.transformers import make_elastic
 from peft import get_peft_model

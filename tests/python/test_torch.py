@@ -15,7 +15,7 @@ from pathlib import Path
 
 import gradwire.torch
 import torch
-from gradwire.torch import _rendezvous
+from gradwire.torch._backend import _rendezvous
 from torch import distributed as dist
 from torch import nn
 from torch.distributed.algorithms.ddp_comm_hooks import default_hooks, powerSGD_hook

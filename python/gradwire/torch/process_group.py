@@ -13,10 +13,11 @@ from torch import distributed as dist
 from .._binding import ANY_SOURCE
 from .._communicator import Block, Request, Side
 from ..errors import Error, InputError
-from . import _cutting, _internals, _rendezvous, _staging
-from ._borrowed import Use
-from ._staged_calls import Deferred, HostCopies, Starter, tensor_of
-from ._work import Completer, PlainWork, Work, block_of, native_dtype
+from . import _internals, _staging
+from ._backend import _cutting, _rendezvous
+from ._backend._borrowed import Use
+from ._backend._staged_calls import Deferred, HostCopies, Starter, tensor_of
+from ._backend._work import Completer, PlainWork, Work, block_of, native_dtype
 
 Tensors: TypeAlias = Tensor | list[Tensor]
 # PyTorch's methods take an options object, or in their short forms a ReduceOp, a root rank or a timeout in its place.

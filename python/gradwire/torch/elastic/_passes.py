@@ -19,8 +19,8 @@ from torch import Tensor, nn
 from .._divisor import Divisor, Divisors, Weighting
 from .._internals import never_compiled, uses_compiler, version_of
 from .._scalars import Scalar, is_number_on_device
-from ._batch_statistics import BatchStatistics
-from ._graphs import refuse_capture
+from ._checks._batch_statistics import BatchStatistics
+from ._checks._graphs import refuse_capture
 
 
 def find_weighted_loss(model: nn.Module) -> str | None:

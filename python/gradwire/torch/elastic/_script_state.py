@@ -16,7 +16,7 @@ from .._common._pieces import Deferred
 from .._common._settings import scheduler_lines
 from .._common._stored import check_storable
 from .._update import Update, with_parts
-from ._comparison import probe_of
+from ._checks._comparison import probe_of
 from ._fingerprints import fingerprint_of, is_plain
 from ._loading import Filler, copy_into, deferred, load_module, loaded
 from ._serialization import plain

@@ -12,7 +12,7 @@ from typing import Any
 from torch import distributed as dist
 
 from ...errors import Error, PeerError
-from .. import _rendezvous
+from .._backend import _rendezvous
 from ._group import Group
 
 _MEET, _WAIT = timedelta(seconds=60), timedelta(days=1)  # all ranks are present; one may later download a model

@@ -17,10 +17,10 @@ from collections.abc import Iterable
 import torch
 from torch import Tensor
 
-from .._internals import multiply_all
-from .._update import Update
+from ..._internals import multiply_all
+from ..._update import Update
 from ._optimizer_kind import OptimizerKind, most_sensitive_kind
-from ._weights import optimized_by
+from .._weights import optimized_by
 
 _REACH_MAX = 3
 _MOMENTUM_MAX = 0.999

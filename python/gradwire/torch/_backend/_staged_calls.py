@@ -24,10 +24,11 @@ from collections.abc import Callable, Sequence
 import torch
 from torch import Tensor
 
-from .._communicator import Block, Request, Side
-from ..errors import Error, Timeout
-from . import _cutting, _staging
-from ._downloads import Downloads
+from ..._communicator import Block, Request, Side
+from ...errors import Error, Timeout
+from .. import _staging
+from . import _cutting
+from .._downloads import Downloads
 
 PINNED_LEN_MAX = _staging.PIECES_IN_FLIGHT * _cutting.WHOLE_LEN_MAX  # for the calls of one group
 _CLOSE_S = 5  # A device that hangs must not keep a group from closing.

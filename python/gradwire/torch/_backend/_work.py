@@ -17,11 +17,11 @@ import torch
 from torch import Tensor
 from torch import distributed as dist
 
-from .._binding import DTYPES
-from .._communicator import Block, Request
-from .._waiting import GRACE_S, wait_in_cleanup
-from ..errors import Error, InputError
-from . import _internals, _staging
+from ..._binding import DTYPES
+from ..._communicator import Block, Request
+from ..._waiting import GRACE_S, wait_in_cleanup
+from ...errors import Error, InputError
+from .. import _internals, _staging
 from ._backward_interrupt import AUTOGRAD, wait_in_backward
 from ._borrowed import Borrowed, Use
 from ._future import INTERRUPTS, interruptible

@@ -15,11 +15,11 @@ from typing import NamedTuple
 
 from torch import distributed as dist
 
-from .._binding import ALL_LISTENING, TIME_ONLY_WAITS
-from .._communicator import Communicator
-from .._launcher import loopback_identity
-from .._waiting import call_interruptibly, slices
-from ..errors import Error, PeerError, Timeout
+from ..._binding import ALL_LISTENING, TIME_ONLY_WAITS
+from ..._communicator import Communicator
+from ..._launcher import loopback_identity
+from ..._waiting import call_interruptibly, slices
+from ...errors import Error, PeerError, Timeout
 
 _POLL_S = 0.01
 _READ_S = 10.0

@@ -12,12 +12,12 @@ from typing import Any
 import torch
 from torch import nn
 
-from ...errors import InputError
-from .._divisor import Divisor, Divisors, Weighting
-from .._trial import FEW_SAMPLES, Trial, take_gradient, trial_conditions
-from ._passes import Passes
-from ._replica import Replica
-from ._sampler import Sampler
+from ....errors import InputError
+from ..._divisor import Divisor, Divisors, Weighting
+from ..._trial import FEW_SAMPLES, Trial, take_gradient, trial_conditions
+from .._passes import Passes
+from .._replica import Replica
+from .._sampler import Sampler
 
 _TRIED_SAMPLES = 256  # so that a rare class is among them
 _ATTEMPTS_MIN, _ATTEMPTS_MAX = 2, 16

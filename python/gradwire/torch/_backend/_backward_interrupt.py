@@ -15,8 +15,8 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 
-from .._waiting import SLICE_S, handles_signals
-from . import _internals
+from ..._waiting import SLICE_S, handles_signals
+from .. import _internals
 
 AUTOGRAD = "torch.autograd.graph"  # the module that starts a backward pass
 

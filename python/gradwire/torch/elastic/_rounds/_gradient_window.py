@@ -15,8 +15,8 @@ from typing import NamedTuple
 import torch
 from torch import Tensor
 
-from ._fingerprints import is_plain, on_host
-from ._layout import as_real
+from .._fingerprints import is_plain, on_host
+from .._layout import as_real
 
 _DENSITY_MIN = 0.5
 _CHANGE_MAX = 0.5  # of the norm from one step to the next, as a part of their mean

@@ -2,8 +2,8 @@
 """What PyTorch's C++ code sees as the backend of a group. Needs PyTorch 2.14."""
 from typing import Any
 
-from ._internals import backend_base
-from .process_group import ProcessGroup
+from .._internals import backend_base
+from ..process_group import ProcessGroup
 
 Backend: Any = backend_base()
 

@@ -5,15 +5,15 @@ from collections.abc import Callable, Sequence
 import numpy as np
 from numpy.typing import NDArray
 
-from .._hyperparameters import Hyperparameters
-from .._internals import version_of
+from ..._hyperparameters import Hyperparameters
+from ..._internals import version_of
 from ._comparison import Comparison
 from ._findings import Findings
-from ._fingerprints import fingerprints, is_checked
-from ..._elastic._member import Status
+from .._fingerprints import fingerprints, is_checked
+from ...._elastic._member import Status
 from ._plateaus import plateau_schedulers
-from ._script_state import ScriptState
-from ._weights import Weights
+from .._script_state import ScriptState
+from .._weights import Weights
 
 _UNCHECKED = -1.0  # in place of a probe
 _STATE_TOLERANCE = 0.01  # of an object's norm; a metric may be computed in 16 bits, and on different hardware

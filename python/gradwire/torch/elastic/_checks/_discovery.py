@@ -14,12 +14,12 @@ from torch import nn
 from torch.optim import Optimizer
 from torch.optim.lr_scheduler import LRScheduler
 
-from .._internals import tensors_in, uncompiled
-from .._update import Update
+from ..._internals import tensors_in, uncompiled
+from ..._update import Update
 from ._findings import Findings
-from ._fingerprints import fingerprints
-from ._script_state import ScriptState
-from ._weights import Weights, optimized_by
+from .._fingerprints import fingerprints
+from .._script_state import ScriptState
+from .._weights import Weights, optimized_by
 
 _COST_RATIO = 200  # of the time between searches to the time that one takes
 _AVERAGE = re.compile(r"AveragedModel|MovingAverage|Ema(?![a-z])|(?<![A-Z])EMA")  # in the names of classes

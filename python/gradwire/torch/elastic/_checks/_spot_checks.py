@@ -14,8 +14,8 @@ import torch
 from torch import Tensor
 from torch.utils.hooks import RemovableHandle
 
-from ._fingerprints import is_plain, on_host
-from ._weights import Weights
+from .._fingerprints import is_plain, on_host
+from .._weights import Weights
 
 _VALUES = 256  # roughly
 _WEIGHTS_EVERY = 7  # micro-batches; a script that changes weights there does so regularly

@@ -8,8 +8,8 @@ from typing import Any
 import torch
 from torch.futures import Future
 
-from .._waiting import slices
-from . import _internals
+from ..._waiting import slices
+from .. import _internals
 
 INTERRUPTS = KeyboardInterrupt, SystemExit  # what signal handlers raise
 

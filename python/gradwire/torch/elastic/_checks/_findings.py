@@ -9,9 +9,9 @@ member raises as an error, at a moment when it can still write a checkpoint.
 import contextlib
 from typing import NamedTuple
 
-from ..._terminal import plain
-from ..._terminal import log
-from ..._elastic._console import Warnings
+from ...._terminal import plain
+from ...._terminal import log
+from ...._elastic._console import Warnings
 
 _MAGIC = b"findings\n"  # A stored state, which is the other kind of bulletin, begins with a length.
 _NOTE_TOPIC = "realigned"

@@ -9,8 +9,8 @@ from collections.abc import Sequence
 
 from torch import Tensor, nn
 
-from .._internals import is_loaded_by_transformers
-from ._fingerprints import is_plain
+from ..._internals import is_loaded_by_transformers
+from .._fingerprints import is_plain
 
 _FROZEN_LAYERS_MIN = 0.05  # of the model's values; less may be a fixed filter or projection
 _FROZEN_TABLES_MIN = 0.5  # likewise; less may be a table of positions

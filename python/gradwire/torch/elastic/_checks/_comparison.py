@@ -23,10 +23,10 @@ from numpy.typing import NDArray
 from torch import Tensor
 from torch.optim import Optimizer
 
-from .._common._settings import IMPLEMENTATION
-from ._fingerprints import is_plain, on_host
-from ._layout import as_real
-from ._weights import Weights
+from ..._common._settings import IMPLEMENTATION
+from .._fingerprints import is_plain, on_host
+from .._layout import as_real
+from .._weights import Weights
 
 _SUMS = 251  # This is a prime, so that no row or column falls into a single sum.
 _PIECE_ROWS = 1 << 14  # A 16-bit tensor may be copied as float32 to be summed.

@@ -8,7 +8,7 @@ import inspect
 import re
 from collections.abc import Iterable
 
-from ..._elastic._member import OptimizerKind
+from ...._elastic._member import OptimizerKind
 
 _BY_SENSITIVITY = (OptimizerKind.SGD, OptimizerKind.ADAPTIVE, OptimizerKind.UNKNOWN, OptimizerKind.ORTHOGONAL)
 _ADAPTIVE = "Adadelta|Adafactor|Adagrad|Adamax|[NR]?AdamW?|AdEMAMix|LAMB|Lamb|Lion|RMSprop"

@@ -6,7 +6,7 @@ import math
 from torch.optim.lr_scheduler import ReduceLROnPlateau
 
 from ._findings import Findings, Rates
-from ._script_state import ScriptState
+from .._script_state import ScriptState
 
 _TOLERANCE = 0.04  # A second scheduler may follow each member's estimate of the step.
 

@@ -11,12 +11,12 @@ from collections.abc import Callable
 
 from torch import Tensor
 
-from ..._terminal import log
+from ...._terminal import log
 from ._gradient_window import BEFORE_ROUNDS, IN_ROUNDS, GradientWindow, Limits
-from ..._elastic._member import Task, Verdict
+from ...._elastic._member import Task, Verdict
 from ._own_step import OwnStep, gradient_norm
-from ._plateaus import compare_rates
-from ._replica import Replica
+from .._checks._plateaus import compare_rates
+from .._replica import Replica
 
 _PAUSE_WINDOWS_MAX = 3
 _SHORTENED_STEPS_MAX = 24  # Rounds end within three of the longest.

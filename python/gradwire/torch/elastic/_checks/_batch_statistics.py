@@ -16,9 +16,9 @@ import torch
 from torch import Tensor
 from torch.overrides import TorchFunctionMode
 
-from ..._devices import is_out_of_memory
-from .._internals import remove_function_mode, tensors_in
-from .._scalars import Scalar
+from ...._devices import is_out_of_memory
+from ..._internals import remove_function_mode, tensors_in
+from ..._scalars import Scalar
 
 _REDUCTIONS = (
     "mean nanmean sum nansum std var std_mean var_mean min max amin amax aminmax median nanmedian mode prod logsumexp "

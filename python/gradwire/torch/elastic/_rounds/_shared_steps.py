@@ -14,7 +14,7 @@ from types import FrameType
 
 from torch.optim import ASGD, Optimizer
 
-from .._internals import has_step_hooks
+from ..._internals import has_step_hooks
 
 
 def _copies_weights(optimizer: Optimizer) -> bool:

@@ -13,7 +13,7 @@ import torch.autograd.function
 from torch import Tensor
 from torch.utils.hooks import RemovableHandle
 
-from .._internals import backward_pass_id
+from ..._internals import backward_pass_id
 
 
 def _is_nested() -> bool:

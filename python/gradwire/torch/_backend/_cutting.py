@@ -11,7 +11,7 @@ buckets, whose copies overlap with the transfer of their neighbours.
 
 from collections.abc import Callable
 
-from .._communicator import Block, Side
+from ..._communicator import Block, Side
 
 OPERATIONS = frozenset(("all_reduce", "reduce", "broadcast", "all_gather", "reduce_scatter"))
 WHOLE_LEN_MAX = 32 << 20  # of all blocks of a call together

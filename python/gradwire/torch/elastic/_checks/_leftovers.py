@@ -13,15 +13,15 @@ from torch.optim import Optimizer
 from torch.optim.lr_scheduler import ReduceLROnPlateau
 from torch.optim.optimizer import register_optimizer_step_pre_hook
 
-from ...errors import InputError
-from .._internals import has_gradient_hooks, version_of
-from .._update import Update, with_parts
+from ....errors import InputError
+from ..._internals import has_gradient_hooks, version_of
+from ..._update import Update, with_parts
 from ._findings import Findings
-from ._fingerprints import Sampler, is_plain, on_host
+from .._fingerprints import Sampler, is_plain, on_host
 from ._graphs import EarlierGraphs
-from ._script_state import ScriptState
+from .._script_state import ScriptState
 from ._spot_checks import CHANGED_GRADIENT, SpotChecks, is_inexact
-from ._weights import Weights, optimized_by
+from .._weights import Weights, optimized_by
 
 _IGNORED_LABEL = -100
 _WATCHED_MICRO_BATCHES = 8  # later ones are not worth a hook on every parameter, or waiting for a device

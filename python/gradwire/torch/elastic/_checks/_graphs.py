@@ -11,8 +11,8 @@ from collections.abc import Sequence
 import torch
 from torch import Tensor
 
-from ...errors import InputError
-from .._staging import has_streams
+from ....errors import InputError
+from ..._staging import has_streams
 
 _REPLAYS_MAX = 2  # The script may skip one micro-batch after a graph of a forward pass.
 _CURE = "so nothing would be trained; call backward() for each micro-batch, and leave graphs to torch.compile"

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 from torch.optim.lr_scheduler import CosineAnnealingLR, LambdaLR, OneCycleLR, PolynomialLR, SequentialLR
 
-from .._internals import scheduler_milestones, scheduler_parts
-from ..._elastic._loops import STEPS_MAX, Loops, steps_of
+from ..._internals import scheduler_milestones, scheduler_parts
+from ...._elastic._loops import STEPS_MAX, Loops, steps_of
 
 
 def _stated_length(scheduler: object) -> object:

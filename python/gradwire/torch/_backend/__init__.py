@@ -1,0 +1,2 @@
+# SPDX-License-Identifier: MIT
+"""The private parts of the torch.distributed backend."""
