@@ -8,17 +8,19 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 BUILDING = 42  # the exit status of the stand-in for cmake
+STANDARD = ("bash", "dirname", "basename", "awk", "grep", "mkdir", "find", "xargs", "touch")
 
 
 def quickstart(*hidden):
     """Returns the exit status and the packages named, with these programs and libraries hidden."""
     with tempfile.TemporaryDirectory() as name:
         path = Path(name)
-        for tool in ("bash", "dirname", "basename", "awk", "ld", "ninja", "dpkg-query"):
+        for tool in (*STANDARD, "ld", "ninja", "dpkg-query"):
             if shutil.which(tool):
                 (path / tool).symlink_to(shutil.which(tool))
         hide = f'case $2 in {"|".join(("none", *hidden))}) exit 1;; esac'
-        for tool, text in (("cmake", f"exit {BUILDING}"), ("cc", f'exec {shutil.which("cc")} "$@"'),
+        for tool, text in (("cmake", f'[ "$1" != --build ] || exit {BUILDING}'),
+                           ("cc", f'exec {shutil.which("cc")} "$@"'),
                            ("clang", "exit 0"),  # a machine with a card is asked for it
                            ("pkg-config", f'{hide}; exec {shutil.which("pkg-config")} "$@"')):
             (path / tool).write_text(f"#!/bin/sh\n{text}\n")
