@@ -254,6 +254,7 @@ void wire_elastic_report(struct wire_cursor *c, struct elastic_report *report)
 
     wire_history(c, &report->history);
     wire_u64(c, &report->run);
+    wire_u64(c, &report->seed);
     wire_u64(c, &report->installed);
     wire_u64(c, &report->halted);
     wire_u32(c, &report->exchanges);
@@ -345,6 +346,7 @@ void wire_elastic_view(struct wire_cursor *c, struct elastic_view *view)
 
     wire_u64(c, &view->group);
     wire_u64(c, &view->run);
+    wire_u64(c, &view->seed);
     wire_history(c, &view->start);
     wire_narrow(c, &view->rank, 1);
     wire_narrow(c, &view->size, 1);

@@ -263,6 +263,7 @@ struct elastic_paths {
 struct elastic_report {
     struct history history;
     uint64_t run;        /* that the history belongs to; not 0 if that has samples */
+    uint64_t seed;       /* of its latest view; before the first, its own */
     uint64_t installed;  /* the view that it has */
     uint64_t halted;     /* the GROUP_HALT that it has carried out */
     uint32_t exchanges;  /* that have finished in its view */
@@ -338,6 +339,7 @@ enum { ELASTIC_FAULT_BEHIND = 16 /* its donor no longer has the exchanges that i
 /* GROUP_VIEW.  Ranks below `size` are active.  The others only follow or serve a transfer. */
 struct elastic_view {
     uint64_t group, run; /* not 0.  A member names the first in READY, and the second in reports */
+    uint64_t seed;       /* of the run, for the callers */
     struct history start;
     uint32_t rank, size, count;  /* rank == count: the receiver is on standby */
     uint32_t batch, micro_batch; /* that the shares are for; 0: there are none */

@@ -17,7 +17,7 @@
 enum { MESSAGE_HEADER = 64, MESSAGE_VERSION = 1 };
 
 /* The version of everything after JOIN; `protocol` of JOIN and WELCOME. */
-enum { MESSAGE_PROTOCOL = 21 };
+enum { MESSAGE_PROTOCOL = 22 };
 
 /* Silence after which a member is absent, by default; and for how long it may then return. */
 enum { MESSAGE_SILENCE_MS = 2500, MESSAGE_ABSENCE_MS = 300000 };

@@ -217,6 +217,7 @@ static void choose_run(struct elastic *job)
     struct actions *out = members_of(job)->out;
 
     identity_choose(&job->identity, &job->table, job->wanted_run);
+    job->has_seed = false;
     if (job->default_run != 0 && job->identity.run == job->identity.group) /* it starts anew */
         job->identity.run = job->default_run;
     actions_event(out, EVENT_RUN, "id=%016" PRIx64, job->identity.run);

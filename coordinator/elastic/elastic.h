@@ -55,6 +55,8 @@ struct elastic {
     struct run_identity identity; /* once it has a run, every present member belongs to that */
     uint64_t wanted_run;          /* 0: the first members decide */
     uint64_t default_run;
+    uint64_t seed; /* of the latest view */
+    bool has_seed; /* that view was of this run */
     struct furthest furthest;
     struct ending ending;
     struct lost_work lost_work;

@@ -231,8 +231,9 @@ static uint32_t merit(const struct group_member *who)
 static void name_main(struct ending *ending, struct members *members,
                       const struct group_member *who)
 {
-    ending->main =
-        (struct main_member){.instance = who->member->instance, .has_saved = who->report.can_save};
+    const bool has_saved = who->report.can_save && who->report.saving == SAVING_DONE;
+
+    ending->main = (struct main_member){.instance = who->member->instance, .has_saved = has_saved};
     text_format(ending->main.name, sizeof ending->main.name, "%s", who->member->name);
     ending->until_ns = 0;
     actions_event(members->out, EVENT_DECISION, "main=%s step=%" PRIu64 " saved=%s",
@@ -266,8 +267,8 @@ static void reopen(struct ending *ending, struct group_table *table)
 static void advance_saving(struct ending *ending, struct lifecycle *life, struct group_table *table)
 {
     struct members *members = &life->members;
-    struct group_member *next = NULL;
-    bool is_pending = false, has_failed = false;
+    struct group_member *next = NULL, *failed = NULL;
+    bool is_pending = false;
 
     for (struct group_member *at = NULL; (at = table_next(table, at));) {
         if (!has_result(at, ending->history))
@@ -278,22 +279,23 @@ static void advance_saving(struct ending *ending, struct lifecycle *life, struct
             name_main(ending, members, at);
             return;
         } else if (at->report.saving == SAVING_FAILED) {
-            has_failed = true;
+            failed = !failed || merit(at) > merit(failed) ? at : failed;
         } else {
             is_pending = true;
         }
     }
     if (is_pending && (members->now < ending->until_ns || !next))
         return;
-    if (next && (next->report.can_save || !has_failed || is_pending)) {
+    if (next && (next->report.can_save || !failed || is_pending)) {
         ask_to_save(ending, members, next);
-    } else if (has_failed && could_idle_member_save(ending, table)) {
+    } else if (failed && could_idle_member_save(ending, table)) {
         ending->needs_idle = true;
         reopen(ending, table);
-    } else if (has_failed) {
-        lifecycle_finish(life, EXIT_OTHER,
-                         "no member could write the result; their logs have the reason. Fix that, "
-                         "and resume the run");
+    } else if (failed) {
+        actions_event(members->out, EVENT_WARNING,
+                      "reason=\"no member could write the result, so only the main member's "
+                      "script can save it; their logs have the cause\"");
+        name_main(ending, members, next && merit(next) > merit(failed) ? next : failed);
     } else {
         reopen(ending, table);
     }

@@ -10,7 +10,8 @@
  * It is over when a script has ended at the furthest history, and the other members have finished
  * too or have had their time.  One member is then asked to save the result, and a further one
  * whenever those fail, disappear or take long.  The first to succeed is named the main member.
- * If all fail, so does the run.  A home member is waited for, and is asked first.
+ * If all fail, one is named anyway, since its script may save the weights elsewhere.  A home member
+ * is waited for, and is asked first.
  *
  * Any other member that has neither a share nor the result is *idle*.  The run waits for it only if
  * that costs little, or if the others have failed to save.

@@ -534,6 +534,11 @@ void views_install(struct elastic *job)
     view.group = job->identity.group;
     view.has_deadlines = !job->use_all && !roles.main.is_called;
     view.run = job->identity.run;
+    /* Members draw their samples from the first view's seed at once, so only work replaces it. */
+    if (!job->has_seed || config.leader->report.history.samples > 0)
+        job->seed = config.leader->report.seed;
+    job->has_seed = true;
+    view.seed = job->seed;
     view.awaits_main = roles.main.is_awaited;
     announce_going_back(job, &config, plan, notice);
     job->view = ++members_of(job)->view;

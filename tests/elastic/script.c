@@ -159,7 +159,7 @@ static void look_ahead(struct script *script, const struct gradwire_task *task)
     const uint64_t own = samples_hash(task->samples, task->samples_count);
     uint64_t samples[MICRO_BATCH_MAX];
 
-    assert(script->trainer.settings.micro_batch < MICRO_BATCH_MAX);
+    assert(pass_micro_batch(&script->trainer.settings) < MICRO_BATCH_MAX);
     assert(samples_hash(samples, forecast_leaf(&script->trainer, 0, samples)) == own);
     script->foreseen += script->forecast == own;
     script->unforeseen += script->forecast != own && script->forecast != 0;
@@ -421,10 +421,16 @@ static bool begins_evaluation(const struct script *script, const struct gradwire
 }
 
 /* Returns whether it has cancelled the COMPUTE task. */
-static bool ends_loop(struct script *script, const struct gradwire_task *task)
+static bool cancels_task(struct script *script, const struct gradwire_task *task)
 {
     if (script->may_stop && task->step >= script->plan->stop_step) {
         trainer_stop(&script->trainer);
+        return true;
+    }
+    const uint64_t whole_step = script->asks_for_whole ? script->plan->whole_step : 0;
+
+    if (whole_step > 0 && task->step >= whole_step && !script->trainer.settings.is_whole) {
+        trainer_keep_whole(&script->trainer);
         return true;
     }
     if (script->break_step == 0 || task->step < script->break_step)
@@ -554,7 +560,7 @@ void script_run(struct script *script, uint64_t now_ns)
             return;
         }
         result = trainer_poll(&script->trainer, task, now_ns);
-        if (task->kind == GRADWIRE_TASK_COMPUTE && ends_loop(script, task)) {
+        if (task->kind == GRADWIRE_TASK_COMPUTE && cancels_task(script, task)) {
             task->kind = GRADWIRE_TASK_NONE;
         } else if (task->kind == GRADWIRE_TASK_COMPUTE) {
             script->is_waiting = false;

@@ -35,6 +35,7 @@ struct script_plan {
     size_t bucket_floats;              /* 0: the usual */
     bool lists_tensors, uses_files, checks_totals, can_recover;
     uint64_t stop_step;     /* at which scripts that may stop the run do so; 0: never */
+    uint64_t whole_step;    /* from which scripts that ask for whole batches do so; 0: never */
     uint64_t planned_steps; /* as in the options */
     struct script_blank {
         uint32_t loops;        /* that each repeat the first pass; 0: the script is not blank */
@@ -71,7 +72,7 @@ struct script {
     uint64_t stage_ns;
     bool repeats_passes;       /* it sometimes hands in wrong values first, and retracts them */
     uint64_t compressed_steps; /* whose total was not exact */
-    bool may_stop;
+    bool may_stop, asks_for_whole;
     uint64_t break_step;          /* at which it leaves its loops and finishes; 0: never */
     bool can_save, fails_to_save; /* the result */
     uint32_t results_saved;

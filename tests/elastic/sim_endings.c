@@ -414,19 +414,17 @@ static void only_holder_goes(uint64_t seed, bool verbose)
 
 static void members_cannot_save(uint64_t seed, bool verbose)
 {
-    uint32_t able = 0, failing = 0;
+    uint32_t able = 0;
 
     begin(seed, verbose, 3);
     for (uint32_t i = 0; i < world.nodes; i++) {
         story.cannot_save[i] = draw(3) == 0;
         story.fails_to_save[i] = draw(2);
         able += !story.cannot_save[i] && !story.fails_to_save[i];
-        failing += !story.cannot_save[i] && story.fails_to_save[i];
     }
     complete();
     require(world.results_saved == (able > 0), "the result was not saved by a member that could");
-    require(world.code == (able == 0 && failing > 0 ? EXIT_OTHER : EXIT_DONE),
-            "the run does not fail exactly if every write does");
+    require(world.code == EXIT_DONE && world.mains == 1, "no script has got the result");
     require_end_within(slack_ns);
     world_close();
 }

@@ -351,7 +351,7 @@ static void count_release(struct machine *machine)
     world.released += !p->is_main;
     require(world.mains == 1, "not exactly one member is the main one");
     require(!p->result.is_saved || world.results_saved > 0, "the result is not on disk");
-    require(!p->is_main || p->result.is_saved == script->can_save,
+    require(!p->is_main || p->result.is_saved == (script->can_save && !script->fails_to_save),
             "the main member has not saved the result");
 }
 
@@ -463,9 +463,10 @@ static const struct script_state *train_alone(const struct script *result, uint3
     plan.stop_step = progress_steps(&result->trainer.progress, 0);
     script_open(&alone, &plan, 0, variant);
     alone.may_stop = result->trainer.progress.is_stopped;
+    alone.asks_for_whole = true;
     while (!script_has_finished(&alone))
         script_run(&alone, 0);
-    require(alone.unforeseen == 0, "a forecast of one process was wrong");
+    require(alone.unforeseen == 0 || plan.whole_step > 0, "a forecast of one process was wrong");
     trainer_fini(&alone.trainer);
     return &alone.state;
 }

@@ -11,7 +11,7 @@ import torch
 from children import LIMIT_S, Child
 from ports import free_port
 from elastic_case import wait_for
-from gradwire import Error, InputError, MismatchError
+from gradwire import InputError, MismatchError
 from gradwire._native import program
 from test_elastic import STEPS, Case, signal_at, train
 
@@ -79,13 +79,13 @@ class Endings(Case):
         self.assertIn(f"decision run={first} step=7", Path("run/events.log").read_text())
         self.assertIn("16 hexadecimal digits", self.start("--default-run", "7").communicate(timeout=LIMIT_S)[1])
 
-    def test_the_run_fails_if_no_member_can_write_the_result(self):
+    def test_the_script_gets_a_result_that_no_member_can_write(self):
         os.makedirs("saved/final.pt")
         coordinator = self.start("--nodes", "2", "--use-all-nodes")
-        for member in [self.member(checkpoint="saved") for _ in range(2)]:
-            self.assertRaisesRegex(Error, "could not write its result", member.result)
-        self.assertIn("no member could write the result", coordinator.communicate(timeout=LIMIT_S)[1])
-        self.assertEqual(coordinator.returncode, 1)
+        results = [member.result() for member in [self.member(checkpoint="saved") for _ in range(2)]]
+        self.assertEqual(sorted(result["is_main"] for result in results), [False, True])
+        self.assertEqual(coordinator.wait(LIMIT_S), 0)
+        self.assertIn("no member could write the result", Path("run/events.log").read_text())
         self.assertEqual(sorted(os.listdir("saved")), ["final.pt", f"step-{STEPS}.pt", f"step-{STEPS}.safetensors"])
 
     def test_a_launcher_sets_the_grace_and_a_straggler_exits_with_0(self):

@@ -152,6 +152,10 @@ struct gradwire_elastic_options {
      * a launcher, such as mpirun, and use that job's key. */
     uint32_t is_launched;
     uint32_t is_local; /* optional; 1: all members use 127.0.0.1, so this one listens only there */
+
+    /* Optional: this member's proposal for the `seed` of the status.  The library does not use it.
+     * When resuming, give the one that the status had. */
+    uint64_t seed;
 };
 
 /* Returns at once; the member connects in the background, and again whenever it has to. */
@@ -200,6 +204,11 @@ struct gradwire_pass {
 GRADWIRE_API int gradwire_elastic_begin(struct gradwire_elastic *member,
                                         const struct gradwire_pass *pass);
 
+/* For a loss whose micro-batches do not add up.  Until the end of the pass, each step is a single
+ * COMPUTE task on every member, whichever calls it.  It cancels a COMPUTE task, as `begin` does.
+ * The progress for a checkpoint does not record it. */
+GRADWIRE_API int gradwire_elastic_keep_whole(struct gradwire_elastic *member);
+
 /* Between passes: DONE follows once the other active members have come as far, so that the status
  * shows whether one has stopped the run.  Within a pass it follows at once. */
 GRADWIRE_API int gradwire_elastic_barrier(struct gradwire_elastic *member);
@@ -214,7 +223,7 @@ GRADWIRE_API int gradwire_elastic_finish(struct gradwire_elastic *member);
 
 /* The same, for a caller that can store the result.  Before any member gets DONE, one such caller
  * gets SAVE_RESULT, and a further one if that fails, dies or takes long.  If it fails on all,
- * they get GRADWIRE_ESYS and no member gets DONE.  Alone, only `is_saved` shows a failure. */
+ * the run still ends, and `is_saved` is 0. */
 GRADWIRE_API int gradwire_elastic_finish_and_save(struct gradwire_elastic *member);
 
 /* Does no more work, and hands over the state if no other member has it, which may take up to 120
@@ -356,8 +365,8 @@ GRADWIRE_API int gradwire_elastic_retract(struct gradwire_elastic *member);
 /*
  * During a COMPUTE task: the samples and the seed of the one that will probably come `ahead` later,
  * so that the caller can load them early.  `samples` has space for `micro_batch` + 1, or with
- * costs for `batch` + 1.  `count` is 0 if none is known yet.  The forecast is wrong when the
- * members or their shares change.
+ * costs or whole batches for `batch` + 1.  `count` is 0 if none is known yet.  The forecast is
+ * wrong when the members or their shares change.
  */
 GRADWIRE_API int gradwire_elastic_forecast(struct gradwire_elastic *member, uint32_t ahead,
                                            uint64_t *samples, size_t *count, uint64_t *seed);
@@ -421,7 +430,7 @@ struct gradwire_elastic_status {
     uint64_t exchanges;          /* that this member has applied */
     uint64_t steps, steps_total; /* of the run: done, and at the end of this pass (0: unknown) */
     uint64_t samples;            /* that the group has used */
-    double loss;                 /* mean over the group in the latest update; NaN: none yet */
+    double loss;                 /* mean over the group in the latest update; NaN: it had none */
     uint32_t is_stopped;         /* by gradwire_elastic_stop, on any member */
     uint32_t realignments;       /* times that it saw the members' weights differ */
     /* Since joining: in COMPUTE and STEP tasks, without their overhead; in that overhead, the other
@@ -449,6 +458,10 @@ struct gradwire_elastic_status {
     uint64_t is_cut_off;
     /* 1 while rounds may have gone wrong.  A checkpoint should not replace an earlier one then. */
     uint64_t is_in_doubt;
+    /* For the caller's random numbers.  Once joining is DONE, all members have that of the one
+     * whose state they start from.  It changes later only if the run is replaced by a longer one.
+     */
+    uint64_t seed;
 };
 
 /* Once the run is complete, exactly one member is active with rank 0, and can save the result. */

@@ -91,6 +91,7 @@ static int open_member(struct gradwire_elastic *member,
     else if (err == 0 && config.run == 0)
         err = options_draw_number(&config.run);
     config.instance = worker.instance;
+    member->participant.seed = options->seed;
     member->participant.is_home = options->is_home != 0;
     member->participant.ends_passes = options->ends_passes != 0;
     member->participant.refresh_ns =
@@ -173,6 +174,18 @@ int gradwire_elastic_begin(struct gradwire_elastic *member, const struct gradwir
     return 0;
 }
 
+int gradwire_elastic_keep_whole(struct gradwire_elastic *member)
+{
+    const int err = check(member);
+
+    if (err < 0)
+        return err;
+    if (member->trainer.goal != GOAL_PASS)
+        return error_set(GRADWIRE_EINVAL, "keep_whole: no pass is running");
+    trainer_keep_whole(&member->trainer);
+    return 0;
+}
+
 int gradwire_elastic_barrier(struct gradwire_elastic *member)
 {
     const int err = check_unfinished(member, "barrier");
@@ -238,9 +251,6 @@ static void note_end(struct gradwire_elastic *member)
 
     if (!member->runner.has_ended || member->participant.is_released)
         return;
-    if (member->runner.exit_code == WORKER_DONE && member->trainer.saving == SAVING_FAILED)
-        failure_set(&member->trainer.failure, GRADWIRE_ESYS,
-                    "the run has ended, but this member could not write its result");
     member->is_refused |= is_refusal && member->trainer.failure.code == 0;
     failure_set(&member->trainer.failure,
                 is_stop      ? GRADWIRE_ESTOPPED
@@ -560,6 +570,7 @@ int gradwire_elastic_status(struct gradwire_elastic *member, struct gradwire_ela
     pthread_mutex_lock(&member->runner.mutex);
     if (!trainer->is_alone)
         describe_view(&member->participant, &status);
+    status.seed = member->participant.seed;
     status.unmerged_samples = local_unmerged(trainer);
     status.unmerged_steps =
         progress_steps(&trainer->progress, status.unmerged_samples) - totals.steps;

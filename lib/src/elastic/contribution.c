@@ -5,6 +5,16 @@
 
 static const uint64_t samples_max = UINT64_C(1) << 52; /* of a pass */
 
+uint32_t pass_micro_batch(const struct pass_settings *settings)
+{
+    return settings->is_whole ? settings->batch : settings->micro_batch;
+}
+
+bool pass_uses_costs(const struct pass_settings *settings)
+{
+    return settings->has_costs && !settings->is_whole;
+}
+
 bool pass_settings_are_valid(const struct pass_settings *settings)
 {
     if (settings->has_costs && !elastic_allows_costs(settings->batch, settings->micro_batch))
@@ -39,7 +49,7 @@ bool pass_settings_equal(const struct pass_settings *a, const struct pass_settin
 void wire_pass_settings(struct wire_cursor *c, struct pass_settings *settings)
 {
     bool *const flags[] = {&settings->has_own_data, &settings->avoids_single_samples,
-                           &settings->has_costs};
+                           &settings->has_costs, &settings->is_whole};
 
     wire_u64(c, &settings->samples);
     wire_u64(c, &settings->data_hash);
@@ -138,6 +148,14 @@ bool contribution_any_wants_tilt(const struct contribution *list, uint32_t count
 {
     for (uint32_t i = 0; i < count; i++)
         if (list[i].wants_tilt)
+            return true;
+    return false;
+}
+
+bool contribution_any_keeps_whole(const struct contribution *list, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (list[i].settings.is_whole)
             return true;
     return false;
 }

@@ -17,7 +17,12 @@ struct pass_settings {
     bool has_own_data;
     bool has_costs;             /* which `data_hash` then includes */
     bool avoids_single_samples; /* not compared: the value that opened the pass holds */
+    bool is_whole; /* not compared: once any member asks for it, each step is one micro-batch */
 };
+
+/* How steps are divided, with `is_whole` taken into account. */
+uint32_t pass_micro_batch(const struct pass_settings *settings);
+bool pass_uses_costs(const struct pass_settings *settings);
 
 bool pass_settings_are_valid(const struct pass_settings *settings);
 
@@ -80,6 +85,7 @@ bool contribution_any_stops(const struct contribution *list, uint32_t count);
 bool contribution_any_ends_view(const struct contribution *list, uint32_t count);
 bool contribution_any_waits(const struct contribution *list, uint32_t count);
 bool contribution_any_wants_tilt(const struct contribution *list, uint32_t count);
+bool contribution_any_keeps_whole(const struct contribution *list, uint32_t count);
 
 /* Returns the highest. */
 enum rounds_alarm contribution_alarm(const struct contribution *list, uint32_t count);

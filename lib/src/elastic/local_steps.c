@@ -53,7 +53,7 @@ static uint64_t unused_own_samples(const struct trainer *t)
 static double own_step_ns(const struct trainer *t)
 {
     const uint32_t len = task_local_len(t);
-    const double step_ns = timing_step_ns(&t->times, len, t->settings.micro_batch);
+    const double step_ns = timing_step_ns(&t->times, len, pass_micro_batch(&t->settings));
 
     return len == t->unit ? step_ns : step_ns * t->unit / len;
 }
@@ -150,14 +150,14 @@ void local_list_samples(const struct trainer *t, uint64_t skipped, uint32_t coun
 static struct step_shape shape_of(const struct trainer *t, uint32_t unit, uint64_t available)
 {
     const uint32_t wanted = available <= (uint64_t)unit + 1 ? (uint32_t)available : unit;
-    const uint64_t len_max = (uint64_t)TREE_LEAVES_MAX * t->settings.micro_batch;
+    const uint64_t len_max = (uint64_t)TREE_LEAVES_MAX * pass_micro_batch(&t->settings);
     const uint32_t len = wanted < len_max ? wanted : (uint32_t)len_max;
 
     if (len == 0)
         return (struct step_shape){.len = 0};
-    const uint32_t leaves = elastic_leaves(len, t->settings.micro_batch);
+    const uint32_t leaves = elastic_leaves(len, pass_micro_batch(&t->settings));
     const uint32_t leaf_len =
-        task_keeps_micro_batches(t) ? t->settings.micro_batch : (len - 1) / leaves + 1;
+        task_keeps_micro_batches(t) ? pass_micro_batch(&t->settings) : (len - 1) / leaves + 1;
 
     return (struct step_shape){.len = len,
                                .leaf_len = leaf_len,
@@ -176,9 +176,10 @@ enum trainer_result local_open_step(struct trainer *t, uint64_t available)
     const uint64_t in_progress = t->rounds.offered + t->rounds.unsent;
     const bool may_vary = !t->settings.has_own_data && !task_keeps_micro_batches(t) &&
                           available > 2 * (uint64_t)t->unit + 1;
-    const uint32_t unit = may_vary ? timing_next_len(&t->timing, t->unit, t->settings.micro_batch,
-                                                     task_totals(t).steps_total)
-                                   : task_local_len(t);
+    const uint32_t unit = may_vary
+                              ? timing_next_len(&t->timing, t->unit, pass_micro_batch(&t->settings),
+                                                task_totals(t).steps_total)
+                              : task_local_len(t);
     const struct step_shape shape = shape_of(t, unit, available);
 
     if (!step_open(&t->step, shape, NULL, 0))

@@ -322,6 +322,7 @@ static const char *on_view(struct participant *p, const struct input *input)
     p->view = next;
     p->group = next.group;
     p->run = next.run;
+    p->seed = next.seed;
     p->must_save = false;
     p->views++;
     p->view_ns = p->uplink->now;

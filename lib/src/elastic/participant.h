@@ -60,6 +60,7 @@ struct participant {
     uint64_t instance;
     uint64_t group; /* that it has been in; 0: none */
     uint64_t run;   /* that its history belongs to; 0: none, and then that has no samples */
+    uint64_t seed;  /* as in a report */
     bool is_home;   /* this and the next two are as in a report, and are set by the owner */
     bool ends_passes;
     uint64_t refresh_ns;

@@ -123,7 +123,7 @@ static void lease(struct progress *progress, uint64_t owner, uint64_t count)
 
 static uint64_t lease_unit(const struct pass_settings *settings, uint32_t asked)
 {
-    const uint64_t leaf_len = settings->has_costs ? 1 : min(settings->micro_batch, settings->batch);
+    const uint64_t leaf_len = pass_uses_costs(settings) ? 1 : pass_micro_batch(settings);
     const uint64_t unit = asked == UNIT_MICRO_BATCH ? leaf_len : asked;
 
     return unit > 0 ? unit : 1;
@@ -286,10 +286,15 @@ bool progress_apply(struct progress *progress, const struct contribution *list, 
         return stop(progress, list, count);
     if (contribution_any_waits(list, count))
         return true;
+    const bool keeps_whole = contribution_any_keeps_whole(list, count);
+    /* The gradient lacks the part of whoever has asked for whole batches. */
+    const bool is_dropped = keeps_whole && !progress->settings.is_whole && !list->is_local;
+
     if (!progress->is_open)
         open_pass(progress, list, count);
-    else if (!use_samples(progress, list, count))
+    else if (!is_dropped && !use_samples(progress, list, count))
         return false;
+    progress->settings.is_whole |= keeps_whole;
     if (contribution_is_last_round(list, count))
         progress_free_leases(progress);
     else if (list->is_local)
@@ -442,7 +447,7 @@ struct elastic_totals progress_totals(const struct progress *progress)
     const uint64_t last = progress->is_open ? min(progress->used, all - 1) : all - 1;
 
     return (struct elastic_totals){.batch = settings->batch,
-                                   .micro_batch = settings->micro_batch,
+                                   .micro_batch = pass_micro_batch(settings),
                                    .steps = progress_steps(progress, 0),
                                    .steps_total = all > 0 ? progress_steps(progress, all) : 0,
                                    .samples = progress->samples,
@@ -455,7 +460,7 @@ struct elastic_totals progress_totals(const struct progress *progress)
                                    .comparison = progress->comparison.status,
                                    .is_local = progress->is_local,
                                    .has_own_data = settings->has_own_data,
-                                   .has_costs = settings->has_costs,
+                                   .has_costs = pass_uses_costs(settings),
                                    .has_batch_norm = settings->avoids_single_samples};
 }
 

@@ -56,19 +56,19 @@ enum trainer_result rehearsal_begin(struct trainer *t, struct gradwire_task *tas
 {
     const struct pass_settings *settings = &t->progress.settings;
     const struct sample_range range = next_samples(&t->progress);
-    const struct step_shape shape = {.len = (uint32_t)(range.end - range.first),
-                                     .leaf_len = settings->micro_batch,
-                                     .leaves =
-                                         elastic_leaves(settings->batch, settings->micro_batch),
-                                     .share = {0, 1},
-                                     .is_synchronous = !t->has_agreed,
-                                     .avoids_single_samples = settings->avoids_single_samples};
+    const struct step_shape shape = {
+        .len = (uint32_t)(range.end - range.first),
+        .leaf_len = pass_micro_batch(settings),
+        .leaves = elastic_leaves(settings->batch, pass_micro_batch(settings)),
+        .share = {0, 1},
+        .is_synchronous = !t->has_agreed,
+        .avoids_single_samples = settings->avoids_single_samples};
 
     if (!step_open(&t->step, shape, NULL, 0))
         return task_fail_memory(t);
     for (uint32_t i = 0; i < shape.len; i++)
         t->step.samples[i] = range.first + i;
-    if (settings->has_costs)
+    if (pass_uses_costs(settings))
         choose_cheap_samples(t);
     t->step_number = progress_steps(&t->progress, 0);
     t->is_rehearsing = true;
@@ -76,7 +76,7 @@ enum trainer_result rehearsal_begin(struct trainer *t, struct gradwire_task *tas
     if (t->participant->rehearsals-- == PARTICIPANT_REHEARSALS) {
         t->times.sample_ns = 0;
         t->timing.fit.tasks_count = 0;
-        if (settings->has_costs) /* these rehearsals show the fixed cost again */
+        if (pass_uses_costs(settings)) /* these rehearsals show the fixed cost again */
             t->timing.fit = (struct cost_fit){.is_warm = false};
     }
     task->is_rehearsal = 1;
@@ -93,7 +93,8 @@ void rehearsal_take(struct trainer *t, uint64_t taken_ns)
 
     t->times.sample_ns = 0;
     timing_on_leaf(&t->timing, &t->times, leaf);
-    if (!t->settings.has_costs && before.sample_ns > 0 && before.sample_ns < t->times.sample_ns) {
+    if (!pass_uses_costs(&t->settings) && before.sample_ns > 0 &&
+        before.sample_ns < t->times.sample_ns) {
         t->times.sample_ns = before.sample_ns;
         t->times.leaf_ns = before.leaf_ns;
     }

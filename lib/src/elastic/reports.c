@@ -241,6 +241,7 @@ void reports_advance(struct participant *p)
         !p->caller.must_rehearse && !p->must_probe && !follower_awaits_rate(&p->follower);
     struct elastic_report now = {.history = p->log.end,
                                  .run = p->run,
+                                 .seed = p->seed,
                                  .good_rank = p->good_rank,
                                  .installed = p->view_number,
                                  .halted = p->halted,

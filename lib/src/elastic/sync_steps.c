@@ -33,13 +33,19 @@ static bool follows_tree(const struct trainer *t)
             buckets_len(&p->buckets, CODEC_F32) <= TREE_BUCKETS_MAX * p->buckets.usual_len);
 }
 
-/* A member that stops the run computes nothing, and may not have begun the pass. */
+/* This member then computes nothing, and its contribution makes all drop the step. */
+static bool drops_step(const struct trainer *t)
+{
+    return t->goal == GOAL_STOP || (t->settings.is_whole && !t->progress.settings.is_whole);
+}
+
+/* A member that stops the run may not have begun the pass. */
 static void divide_step(struct trainer *t)
 {
     const struct step_shape *shape = &t->step.shape;
     const struct division_step step = {t->step.samples, shape->len, shape->avoids_single_samples};
 
-    if (t->goal == GOAL_STOP)
+    if (drops_step(t))
         return;
     if (!t->is_alone)
         division_follow_view(&t->division, &t->participant->view);
@@ -55,7 +61,7 @@ enum trainer_result sync_open_step(struct trainer *t)
 {
     struct participant *p = t->participant;
     const struct pass_settings *settings = &t->progress.settings;
-    const uint32_t leaves = elastic_leaves(settings->batch, settings->micro_batch);
+    const uint32_t leaves = elastic_leaves(settings->batch, pass_micro_batch(settings));
     /* Only a sum that the library gets is checked, and this one may have ended the other members.
      */
     const bool is_checked =
@@ -63,11 +69,11 @@ enum trainer_result sync_open_step(struct trainer *t)
     const bool is_sent = !t->is_alone && (p->view.count > 1 || is_checked);
     const struct step_shape shape = {
         .len = progress_step_len(&t->progress, 0),
-        .leaf_len = settings->micro_batch,
+        .leaf_len = pass_micro_batch(settings),
         .leaves = leaves,
         .share = t->is_alone ? (struct span){0, leaves} : own_share(&p->view),
         .is_synchronous = is_sent || follows_tree(t), /* otherwise as in a plain loop */
-        .follows_tree = follows_tree(t) && !settings->has_costs,
+        .follows_tree = follows_tree(t) && !pass_uses_costs(settings),
         .keeps_gradient = exchange_uses_fine_buckets(&p->view),
         .avoids_single_samples = settings->avoids_single_samples};
     const size_t head_len = entry_head_len(p->view.size);
@@ -84,7 +90,7 @@ enum trainer_result sync_open_step(struct trainer *t)
     if ((is_sent && !entry) || !step_open(&t->step, shape, entry, head_len))
         return task_fail_memory(t);
     progress_list_free(&t->progress, 0, shape.len, t->step.samples);
-    if (settings->has_costs)
+    if (pass_uses_costs(settings))
         divide_step(t);
     t->step_view = p->views;
     t->step_number = progress_steps(&t->progress, 0);
@@ -174,7 +180,8 @@ enum trainer_result sync_next(struct trainer *t, struct gradwire_task *task, uin
     const struct pass_settings *settings = &t->progress.settings;
 
     if (!participant_is_due(p) || t->progress.is_local || p->view.batch != settings->batch ||
-        p->view.micro_batch != settings->micro_batch || p->view.has_costs != settings->has_costs)
+        p->view.micro_batch != pass_micro_batch(settings) ||
+        p->view.has_costs != pass_uses_costs(settings))
         return TRAINER_WAIT;
     if (p->view.size > 1 && t->applied % HASH_EVERY == 0 && t->hashed != t->applied + 1)
         return task_give(task, GRADWIRE_TASK_HASH, NULL);
@@ -184,7 +191,7 @@ enum trainer_result sync_next(struct trainer *t, struct gradwire_task *task, uin
 
         return must_wait ? TRAINER_WAIT : sync_open_step(t);
     }
-    if (t->goal == GOAL_STOP)
+    if (drops_step(t))
         step_abandon_leaves(&t->step);
     if (step_has_leaf(&t->step))
         return next_leaf(t, task);
@@ -226,7 +233,7 @@ enum trainer_result sync_apply_entry(struct trainer *t, struct gradwire_task *ta
                                      const struct entry *entry, uint8_t *total)
 {
     const bool is_inexact = elastic_may_compress(&t->participant->model) &&
-                            (t->progress.settings.has_costs || entry->codec != CODEC_F32);
+                            (pass_uses_costs(&t->progress.settings) || entry->codec != CODEC_F32);
 
     t->update = (struct gradient_update){
         .total = {total, entry->codec, entry->before.position},

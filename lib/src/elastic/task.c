@@ -46,7 +46,7 @@ bool task_keeps_micro_batches(const struct trainer *t)
     const struct participant *p = t->participant;
 
     return p->model.mode == ELASTIC_AUTO && p->caller.fitness.verdict != FITNESS_UNSTATED &&
-           !t->settings.has_costs;
+           !pass_uses_costs(&t->settings);
 }
 
 uint32_t task_local_len(const struct trainer *t)
@@ -55,7 +55,8 @@ uint32_t task_local_len(const struct trainer *t)
 
     if (!task_keeps_micro_batches(t) || t->unit == 0 || members == 0 || t->settings.batch == 0)
         return t->unit;
-    return elastic_whole_step_len(t->unit, members, t->settings.batch, t->settings.micro_batch);
+    return elastic_whole_step_len(t->unit, members, t->settings.batch,
+                                  pass_micro_batch(&t->settings));
 }
 
 uint32_t task_lease_unit(const struct trainer *t)
@@ -74,14 +75,14 @@ static void count_leaf(struct trainer *t, size_t samples)
     struct elastic_work *work = &t->participant->caller.work;
 
     work->leaves++;
-    work->cost += t->settings.has_costs ? t->times.task_cost : samples * ELASTIC_MEAN_COST;
+    work->cost += pass_uses_costs(&t->settings) ? t->times.task_cost : samples * ELASTIC_MEAN_COST;
 }
 
 enum trainer_result task_compute(struct trainer *t, struct gradwire_task *task)
 {
     if (!step_describe_leaf(&t->step, task))
         return task_fail_memory(t);
-    t->times.task_cost = t->settings.has_costs
+    t->times.task_cost = pass_uses_costs(&t->settings)
                              ? costs_sum(&t->division.costs, task->samples, task->samples_count)
                              : 0;
     count_leaf(t, task->samples_count);
@@ -110,6 +111,7 @@ void task_offer(struct trainer *t, struct offer *offer, uint64_t now_ns)
         offer->contribution.own_size = t->own.size;
     }
     offer->contribution.unit = task_lease_unit(t);
+    offer->contribution.settings.is_whole = t->goal == GOAL_PASS && t->settings.is_whole;
     offer->contribution.ends_rounds = offer->contribution.content == CONTENT_DELTA &&
                                       !offer->contribution.stops && t->rounds.unsent == 0 &&
                                       t->participant->view.ends_rounds;

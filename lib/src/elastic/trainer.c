@@ -115,7 +115,9 @@ bool trainer_write_progress(const struct trainer *t, struct wire_cursor *w)
     else
         get_position(t, &position);
     progress_free_leases(&position.progress);
-    comparison_interrupt(&position.progress.comparison); /* the script may be edited meanwhile */
+    /* The script may be edited meanwhile. */
+    comparison_interrupt(&position.progress.comparison);
+    position.progress.settings.is_whole = false;
     wire_checkpoint(w, &run, &position.applied, &position.own_used, &position.progress);
     return true;
 }
@@ -158,6 +160,12 @@ void trainer_use_costs(struct trainer *t, const struct division *division)
     t->division = *division;
     t->plain_settings = t->settings;
     t->settings = costs_settings(&division->costs, t->settings);
+}
+
+void trainer_keep_whole(struct trainer *t)
+{
+    cancel_compute(t);
+    t->settings.is_whole = true;
 }
 
 void trainer_barrier(struct trainer *t)
@@ -371,6 +379,8 @@ static bool record(struct trainer *t, const struct contribution *list, uint32_t 
     t->is_tilt_wanted = contribution_any_wants_tilt(list, count);
     if (t->progress.loss.samples > before.loss.samples)
         t->loss = loss_mean_since(t->progress.loss, before.loss);
+    else if (t->progress.samples > before.samples)
+        t->loss = (double)NAN;
     if (t->progress.passes != passes)
         t->own.used = 0;
     return true;
@@ -410,7 +420,7 @@ static enum trainer_result apply_total(struct trainer *t, const struct entry *en
     const double weight = contribution_total_weight(entry->list, entry->count);
 
     if (entry->list->content == CONTENT_GRADIENT)
-        return t->progress.is_stopped ? TRAINER_WORK : sync_apply_entry(t, task, entry, total);
+        return sync_apply_entry(t, task, entry, total);
     if (!has_total || weight == 0)
         return settles ? task_fail_history(t) : TRAINER_WORK;
     return local_merge(t, (struct total){total, entry->codec, (float)(1 / weight)}, settles,
@@ -436,6 +446,7 @@ static enum trainer_result apply(struct trainer *t, struct gradwire_task *task, 
     }
     const struct contribution *own = contribution_of(entry.list, entry.count, p->instance);
     const bool was_stopped = t->progress.is_stopped;
+    const uint64_t samples_before = t->progress.samples;
     const bool settles = own && own->serial == t->serial && own->samples > 0 && own->is_local;
 
     t->held = block_hold(block);
@@ -449,6 +460,9 @@ static enum trainer_result apply(struct trainer *t, struct gradwire_task *task, 
     recovery_on_entry(t, &entry, settles);
     if (!record(t, entry.list, entry.count))
         return task_fail_history(t);
+    const bool is_dropped =
+        entry.list->content == CONTENT_GRADIENT && t->progress.samples == samples_before;
+
     t->must_end_rounds = t->has_agreed && !t->progress.is_local;
     if (t->must_end_rounds)
         t->has_unshared_state = entry.count > 1;
@@ -459,11 +473,12 @@ static enum trainer_result apply(struct trainer *t, struct gradwire_task *task, 
         return recovery_restore(t);
     }
     follow_own_data(t, &entry, own);
-    count_work(t, own);
+    if (!is_dropped)
+        count_work(t, own);
     t->may_spill = true;
     if (!own || t->progress.is_stopped)
         local_discard(t);
-    if (was_stopped)
+    if (was_stopped || is_dropped)
         return TRAINER_WORK;
     return apply_total(t, &entry, settles && !t->progress.is_stopped, task, now_ns);
 }
@@ -476,6 +491,7 @@ static enum trainer_result next_alone(struct trainer *t, struct gradwire_task *t
         own = task_stop_contribution(t, false);
     if (!t->progress.is_open || own.stops)
         return record(t, &own, 1) ? TRAINER_WORK : task_fail_history(t);
+    t->progress.settings.is_whole = t->settings.is_whole;
     if (!t->step.is_open)
         return sync_open_step(t);
     if (step_has_leaf(&t->step))
@@ -623,6 +639,7 @@ static void drop_unused_costs(struct trainer *t)
     if (!t->settings.has_costs || !t->progress.is_open || t->pass != t->progress.passes ||
         !pass_settings_equal(&t->plain_settings, &t->progress.settings))
         return;
+    t->plain_settings.is_whole = t->settings.is_whole;
     t->settings = t->plain_settings;
     division_close(&t->division);
     text_format(t->note, sizeof t->note,
@@ -651,6 +668,7 @@ static enum trainer_result next_for_goal(struct trainer *t, struct gradwire_task
         !pass_settings_equal(&t->settings, &t->progress.settings))
         return fail_settings(t);
     t->has_matched |= t->goal == GOAL_PASS && t->progress.is_open;
+    t->settings.is_whole |= t->progress.is_open && t->progress.settings.is_whole;
     return t->is_alone ? next_alone(t, task) : next_in_group(t, task, now_ns);
 }
 

@@ -203,6 +203,7 @@ void trainer_begin(struct trainer *trainer, const struct pass_settings *settings
 /* Directly after trainer_begin.  The trainer takes over the open division. */
 void trainer_use_costs(struct trainer *trainer, const struct division *division);
 
+void trainer_keep_whole(struct trainer *trainer);
 void trainer_barrier(struct trainer *trainer);
 void trainer_stop(struct trainer *trainer);
 void trainer_finish(struct trainer *trainer, bool can_save);

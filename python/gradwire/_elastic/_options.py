@@ -21,4 +21,4 @@ class Options(ctypes.Structure):
                 ("planned_steps", c_uint64), ("run", c_uint64), ("is_home", c_uint32), ("refresh_ms", c_uint32),
                 ("ends_passes", c_uint64), ("hands_in_early", c_uint64), ("is_fine_tuning", c_uint64),
                 ("optimizer", c_uint64), ("can_recover", c_uint64), ("is_launched", c_uint32),
-                ("is_local", c_uint32)]
+                ("is_local", c_uint32), ("seed", c_uint64)]
