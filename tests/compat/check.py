@@ -17,8 +17,8 @@ from releases import CASES, unneeded_releases
 from workspace import FIXTURES, Workspace
 
 # The changelog gives the upgrade step for each of these.
-CHANGED_DEFAULTS = {"Elastic.__init__.mode": "=None", "Model.__init__.math": "=None",
-                    "Split.train.micro_batch": "=None"}
+CHANGED_DEFAULTS = {"Elastic.__init__.mode": "=None", "Elastic.__init__.seed": "=None",
+                    "Model.__init__.math": "=None", "Split.train.micro_batch": "=None"}
 # Its parameter servers had a rule that no longer exists. The case checks the refusal instead.
 DROPPED = {"replay.switch"}
 # These need no PyTorch, and would spend most of their time on starting the `gradwire` command.

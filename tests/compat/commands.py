@@ -181,8 +181,15 @@ def printed_ticket(host):
     return line.removeprefix("gradwire join ").strip()
 
 
+def keep_averaging_sums(work):
+    """The script's loss is a sum, which these releases averaged.  The changelog gives this upgrade step."""
+    for checkpoint in list(work.path.rglob("step-*.pt")):
+        checkpoint.with_name("averages-sums").touch()
+
+
 def finish_run(work, release, options, ticket):
     """Returns what the script wrote on the host and on the joiner."""
+    keep_averaging_sums(work)
     copies = cached_copies(work, release)
     host = start_run(work, release, options)
     assert printed_ticket(host) == ticket, "the run did not keep its ticket"

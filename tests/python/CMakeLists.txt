@@ -142,6 +142,7 @@ set(later_transformers integration versions imports_transformers)
 
 # together.py starts the tests that share an import in this order, so the longest come first.
 divided_test(plain_loop SHORT Quick SHORT_LABELS ${gate_torch} PARTS 4 LABELS ${later_torch})
+divided_test(trial SHORT Logic Bodies SHORT_LABELS ${gate_torch} LABELS ${later_torch})
 torch_test(access LABELS ${gate_torch})
 divided_test(elastic SHORT -k through_a_kill_and_a_join -k same_command_resumes -k matches_a_plain_loop
   SHORT_LABELS ${gate_torch} LABELS ${later_torch})

@@ -7,7 +7,7 @@ import numpy as np
 
 FEATURES, HIDDEN, CLASSES, IGNORED = 5, 6, 4, -100
 
-# Micro-batches of these losses add up to their batch, so a job with one of them must not be refused.
+# Micro-batches of these losses add up to their batch, so a job with one of them must be divided.
 LOSSES = (
     "cross entropy",
     "tokens",
@@ -40,10 +40,10 @@ LOSSES = (
     "reciprocal",
     "mean times samples",
     "sum of rows",
-    "sum divided by 1",
 )
-# Whether these add up depends on the job, so it may be refused.
+# Whether these add up depends on the job, so its batches may stay whole.
 DOUBTFUL_LOSSES = (
+    "sum divided by 1",  # The 1 may be the least value of a count.
     "root",
     "dice",
     "labels and samples",
@@ -122,10 +122,13 @@ class Job(NamedTuple):
     weights: dict[str, np.ndarray]
 
     def may_be_refused(self):
-        is_doubtful = self.loss in DOUBTFUL_LOSSES + COUPLED_LOSSES + SUBTLE_LOSSES + NORMALIZING_LOSSES
-        is_doubtful |= self.change in DOUBTFUL_CHANGES
+        """No job may be refused for its loss."""
         decays_a_sum = self.change == "decay" and (self.reduction == "sum" or self.loss in SUMS)
-        return is_doubtful or decays_a_sum or self.length_error != 0
+        is_unfit = self.change == "decay" and self.loss in DOUBTFUL_LOSSES
+        return self.change in DOUBTFUL_CHANGES or decays_a_sum or is_unfit or self.length_error != 0
+
+    def adds_up(self):
+        return self.loss in LOSSES and not self.may_be_refused()
 
     def count_of(self, labels, values):
         """What the loss of a micro-batch is divided by, or None to leave that to a trial."""

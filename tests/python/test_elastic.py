@@ -64,17 +64,18 @@ def setup(awkward=True, lr=0.01, device="cpu", dtype=torch.float32):
 
 
 def train(before=None, data=DATA, model=None, loop=None, **options):
-    """`before(run, loss)` may replace each micro-batch's loss."""
+    """`before(run, loss)` may replace each micro-batch's loss. With the count, batch norm's small parts stay."""
     model, optimizer, scheduler = setup(**model or {})
     weight, seen, scaler = model.first.weight, [], options.get("scaler")
-    with Elastic(model, optimizer, **{"scheduler": scheduler, "clip": 0.5, "mode": "sync", **options}) as run:
+    with Elastic(model, optimizer, **{"scheduler": scheduler, "clip": 0.5, "mode": "sync", "seed": 0,
+                                      **options}) as run:
         for x, y, ids in run.batches(data, **{**PASS, **(loop or {})}):
             with torch.autocast("cpu", torch.float16, enabled=bool(scaler)):
                 loss = model(x.to(weight), y.to(weight.device), ids.to(weight.device))
             scaled = scaler.scale(loss) if scaler else loss
             (before(run, scaled) if before else scaled).backward()
             seen += ids.tolist()
-            run.step(loss)
+            run.step(loss, count=len(x))
     return {"weights": {name: value.cpu() for name, value in model.state_dict().items()}, "seen": seen,
             "steps": run.steps, "is_main": run.is_main, "lr": scheduler.get_last_lr()}
 
@@ -119,7 +120,7 @@ class Alone(Case):
     def test_shuffles_collates_and_restores_the_generator(self):
         model, optimizer, _ = setup()
         state, orders = torch.get_rng_state(), []
-        with Elastic(model, optimizer) as run:
+        with Elastic(model, optimizer, seed=1) as run:
             for data, collate in ((torch.arange(9), None), (list(range(9)), None), (range(9), torch.tensor)):
                 orders.append([])
                 for batch in run.batches(data, batch=4, epochs=2, collate_fn=collate):
@@ -302,7 +303,7 @@ class Together(Case):
 
     def test_a_launcher_starts_a_coordinator_that_outlives_rank_0(self):
         def rank_0():
-            with Elastic(*setup()[:2], mode="sync"):
+            with Elastic(*setup()[:2], mode="sync", seed=0):
                 os.kill(os.getpid(), signal.SIGKILL)
 
         port = free_port()

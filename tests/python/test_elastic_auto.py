@@ -33,7 +33,7 @@ def train(is_done, sample_s=SAMPLE_S, is_pretrained=False, batch=12, micro_batch
             time.sleep(sample_s * len(rows))
             sizes.add(len(rows))
             model(rows).pow(3).mean().backward()
-            if run.step() and modes[-1:] != [run.mode]:
+            if run.step(count=len(rows)) and modes[-1:] != [run.mode]:
                 modes.append(run.mode)
             if is_done(run, modes):
                 run.stop()
@@ -72,7 +72,7 @@ class Auto(GroupCase):
                          impair="rate=1mbit,delay=100ms", checkpoint=False, progress=False) as run:
                 for rows in run.batches(data, batch=48, micro_batch=16):
                     time.sleep(sample_s * len(rows))
-                    sizes.add(len(rows))
+                    sizes |= {len(rows)} if run.steps else set()  # The trial comes before the first step.
                     model(rows).square().mean().backward()
                     run.step()
                     local_steps += [run.steps] * (run.mode == "local")

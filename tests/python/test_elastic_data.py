@@ -134,14 +134,15 @@ Result = collections.namedtuple("Result", "weights steps seen counted")
 def elastic(dataset=NUMBERS, loops=1, each=lambda run: None, options=(), **loop):
     """`steps` lists the samples that this member saw in each step. `counted` is how often the body saw a step."""
     (model, optimizer), steps, state = network(), [[]], {"steps": 0}
-    with Elastic(model, optimizer, **{"checkpoint": False, "state": {"own": state}, **dict(options)}) as run:
+    with Elastic(model, optimizer, **{"checkpoint": False, "state": {"own": state}, "seed": 0,
+                                      **dict(options)}) as run:
         for _ in run.epochs(loops):
             for numbers in run.batches(dataset, **loop):
                 each(run)
                 assert 0 < len(numbers) <= (loop.get("micro_batch") or 1000)
                 backward(model, numbers)
                 steps[-1] += numbers.tolist()
-                if run.step():
+                if run.step(count=len(numbers)):
                     steps.append([])
                     state["steps"] += 1
         assert not multiprocessing.active_children()

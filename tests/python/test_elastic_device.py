@@ -15,7 +15,7 @@ from children import Child, forked
 from elastic_case import GroupCase
 from gradwire import Error, InputError, NumericError
 from gradwire.torch import Elastic
-from gradwire.torch.elastic._checks import _leftovers, _trials
+from gradwire.torch.elastic._checks import _leftovers
 from gradwire.torch.elastic._fingerprints import Sampler, are_finite, fingerprints
 from gradwire.torch.elastic._replica import Replica
 from gradwire.torch.elastic._unread import EvenTimes
@@ -64,14 +64,14 @@ def plain(shapes, compute=backward, dtype=torch.float32):
         for sample in range(step * BATCH, (step + 1) * BATCH):
             model.zero_grad()
             compute(model, sample)
-            leaves.append([each.grad.float() * (1 / BATCH) for each in model])
+            leaves.append([each.grad.to(torch.float32, copy=True) for each in model])
         for each, *terms in zip(model, *leaves, strict=True):
-            each.grad = tree_sum(terms).to(dtype)
+            each.grad = (tree_sum(terms) / BATCH).to(dtype)
         sgd(model).step()
     return weights(model)
 
 
-def elastic(shapes, compute=backward, device="cpu", dtype=torch.float32, count=None, **options):
+def elastic(shapes, compute=backward, device="cpu", dtype=torch.float32, count=1, **options):
     model = parameters(shapes, device, dtype)
     with Elastic(model, sgd(model), **{"mode": "sync", "checkpoint": False, **options}) as run:
         for sample in run.batches(torch.arange(STEPS * BATCH), batch=BATCH, micro_batch=1, shuffle=False):
@@ -133,7 +133,7 @@ def plain_with_tokens(name):
 
 def elastic_with_tokens(name, device, dtype=torch.float32, *, gives_loss=True, **options):
     """Returns the weights, the last loss, and how often the last step has waited."""
-    _leftovers._WATCHED_MICRO_BATCHES, _trials._TRIED_SAMPLES = 1, 8
+    _leftovers._WATCHED_MICRO_BATCHES = 1
     model, (inputs, labels), waits = parameters([(3,), (3,)], device, dtype), (each.to(device) for each in tokens()), []
     with Elastic(model, sgd(model), checkpoint=False, **options) as run, standin.behind():
         for rows in run.batches(torch.arange(len(labels)), batch=8, micro_batch=2, shuffle=False):
@@ -339,14 +339,15 @@ class Alone(GroupCase):
         def train(fails, is_repeated):
             model = parameters([(4,)], standin.DEVICE)
             with Elastic(model, sgd(model), checkpoint=False) as run:
-                for sample in run.batches(torch.arange(4.0), batch=4, micro_batch=1, shuffle=False):
-                    if sample == 2 and fails:
-                        loss = (model[0] - float(sample)).square().mean()
+                for x in run.batches(torch.arange(8.0), batch=4, micro_batch=1, shuffle=False):
+                    is_hit, targets = run.steps == 1 and x == 6, x[:, None].to(standin.DEVICE)
+                    if is_hit and fails:
+                        loss = (model[0] - targets).square().mean()
                         standin.fail_allocation(2)
                         self.assertRaises(torch.OutOfMemoryError, loss.backward)
                         model.zero_grad()
-                    if sample != 2 or is_repeated:
-                        (model[0] - float(sample)).square().mean().backward()
+                    if not is_hit or is_repeated:
+                        (model[0] - targets).square().mean().backward()
                     run.step()
             return weights(model)
 
@@ -358,16 +359,17 @@ class Alone(GroupCase):
         def train(repeated):
             model = parameters([(4,)], standin.DEVICE)
             with Elastic(model, sgd(model), checkpoint=False) as run:
-                for sample in run.batches(torch.arange(4.0), batch=4, micro_batch=1, shuffle=False):
-                    if sample == repeated:  # as when the second forward pass runs out of memory
-                        (model[0] - float(sample)).square().mean().backward()
+                for x in run.batches(torch.arange(8.0), batch=4, micro_batch=1, shuffle=False):
+                    targets = x[:, None].to(standin.DEVICE)
+                    if run.steps == 1 and x == repeated:  # as when the second forward pass runs out of memory
+                        (model[0] - targets).square().mean().backward()
                         model.zero_grad()
                     for factor in (1, 2):
-                        (model[0] - factor * float(sample)).square().mean().backward()
+                        (model[0] - factor * targets).square().mean().backward()
                     run.step()
             return weights(model)
 
-        assert_equal(train(2), train(None))
+        assert_equal(train(6), train(-1))
 
     @forked
     def test_weights_that_a_repeated_micro_batch_normalizes_again_count_once(self):
@@ -409,7 +411,7 @@ class Alone(GroupCase):
                 for sample in run.batches(torch.arange(4), batch=2, micro_batch=1):
                     backward(model, int(sample))
                     standin.fail_allocation()
-                    self.assertRaises(torch.OutOfMemoryError, run.step)
+                    self.assertRaises(torch.OutOfMemoryError, run.step, count=1)
                     if go_on == "break":
                         break
                     if go_on == "repeat":
@@ -434,7 +436,7 @@ class Alone(GroupCase):
                         optimizer.register_step_post_hook(run_out)
                     elif sample == 2:
                         standin.fail_allocation()
-                    run.step()
+                    run.step(count=1)
             self.assertEqual((directory / "step-1.safetensors").exists(), not is_in_optimizer)
             self.assertEqual("has interrupted a change of the weights" in log.getvalue(), is_in_optimizer)
             self.assertNotIn("the script has changed", log.getvalue())
@@ -446,7 +448,7 @@ class Alone(GroupCase):
             for sample in run.batches(torch.arange(7 * BATCH), batch=BATCH, micro_batch=1):
                 waits.append(standin.blocking_copies())
                 backward(model, int(sample))
-                run.step()
+                run.step(count=1)
         self.assertEqual(waits[6 * BATCH] - waits[5 * BATCH], 1)
 
     @forked
@@ -509,7 +511,7 @@ class Together(GroupCase):
                     before = standin.downloaded_len()
                     backward(model, int(sample))
                     early, pinned = early + standin.downloaded_len() - before, max(pinned, standin.pinned_buffers())
-                    if run.step():
+                    if run.step(count=1):
                         steps.append([standin.downloaded_len(), standin.uploaded_len(), early,
                                       standin.pageable_copies()])
             return weights(model), torch.tensor(steps).diff(dim=0), pinned
@@ -531,7 +533,7 @@ class Together(GroupCase):
                 for sample in run.batches(torch.arange(8), batch=2, micro_batch=1, shuffle=False):
                     backward(model, int(sample))
                     waits.append([after - before for before, after in zip(*counts[-2:], strict=True)])
-                    run.step()
+                    run.step(count=1)
             return weights(model), waits
 
         (on_device, waits), (on_cpu, _) = self.pair(member)

@@ -14,6 +14,7 @@ import torch
 from children import Child, forked
 from elastic_case import SLOW_FOR_FLOATS, GroupCase
 from gradwire import InputError
+from gradwire._elastic._trial import ANNOUNCEMENT
 from gradwire.torch import Elastic
 from gradwire.torch.elastic._checks._findings import Findings
 from torch import nn
@@ -77,7 +78,7 @@ class Script:
                 self.after_backward()
                 if self.run.step():
                     self.after_step()
-        return log.getvalue()
+        return log.getvalue().replace(f"gradwire: {ANNOUNCEMENT}\n", "")
 
     def outcome(self, **options):
         """Returns the refusal, or else what it has printed."""
@@ -184,7 +185,7 @@ class Gradients(Case):
             optimizer = torch.optim.SGD([parameter], 0.01)
             parameter.register_post_accumulate_grad_hook(lambda _: optimizer.step())
 
-        self.assertRegex(with_hook(lambda each: each.register_hook(lambda grad: grad.clamp(-0.1, 0.1))), CHANGED)
+        self.assertIn("batch whole", with_hook(lambda each: each.register_hook(lambda grad: grad.clamp(-0.1, 0.1))))
         self.assertEqual(with_hook(lambda each: each.register_hook(lambda grad: grad / 2)), "")
         self.assertIn("optimizer in a hook", with_hook(lambda each: each.register_post_accumulate_grad_hook(descend)))
         self.assertRegex(with_hook(fuse_optimizer), "refused: optimizer.step")

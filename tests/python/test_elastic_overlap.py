@@ -38,7 +38,7 @@ def plain(body, batch, steps):
             model.zero_grad()
             count = body(model, sample, lambda count=None: None)
             counts += count or 0
-            leaves.append([each.grad * (1 / batch if count is None else count) for each in used])
+            leaves.append([each.grad * (1 if count is None else count) for each in used])
         for each, *terms in zip(used, *leaves, strict=True):
             each.grad = tree_sum(terms) / (counts or 1)
         sgd(model).step()
@@ -61,8 +61,9 @@ def member(body, batch, steps, device, **options):
     masks = torch.ones(steps * batch, steps * batch, dtype=torch.long).tril()
     with Elastic(model, sgd(model), mode="sync", checkpoint=False, impair=SLOW_FOR_FLOATS, **options) as run:
         wait_for_overlap(run, batch)
-        for row in run.batches(masks, batch=batch, micro_batch=1, shuffle=False):
-            run.step(count=body(model, int(row.sum()) - 1, run.announce_backward))
+        for rows in run.batches(masks, batch=batch, micro_batch=1, shuffle=False):  # Only a trial has several.
+            counts = [body(model, int(row.sum()) - 1, run.announce_backward) for row in rows]
+            run.step(count=counts[0])
         status = run._status()
     return weights(model), status.overlapped_steps, status.retractions
 
@@ -131,6 +132,7 @@ class Exact(OverlapCase):
         def body(model, sample, _):
             backward(model, sample)
             model[6].grad.data.neg_()
+            return 1
 
         self.assertEqual(self.check(body, steps=10), [(0, 3, 1)] * 2)
 
@@ -143,7 +145,7 @@ class Exact(OverlapCase):
                     factors = [torch.inf if sample == 5 else 1] + [1] * (len(model) - 1)
                     scaler.scale(sum((each * factor).sum() for each, factor in zip(model, factors, strict=True))
                                  ).backward()
-                    run.step()
+                    run.step(count=1)
                 return weights(model), scaler.get_scale(), run._status().retractions
 
         results = self.pair(train, impair=SLOW_FOR_FLOATS)

@@ -378,6 +378,7 @@ class Alone(GroupCase):
     @forked
     def test_phases_nest_and_draw_the_same_numbers(self):
         def train(fails_at=None):
+            torch.manual_seed(0)
             model, drawn = nn.Linear(1, 1), {}
             with Elastic(model, optimizer := torch.optim.SGD(model.parameters(), 16), checkpoint="saved") as run:
                 for phase in run.epochs(2):

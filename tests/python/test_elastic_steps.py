@@ -8,7 +8,6 @@ import random
 import signal
 import time
 import unittest
-from unittest import mock
 from pathlib import Path
 
 import numpy as np
@@ -146,40 +145,34 @@ class Counts(Case):
         self.assertNotIn("warning", log_of(MASKED, counts=True) + log_of())
 
     @forked
-    def test_ignored_labels_need_a_count_only_if_the_loss_cannot_be_read(self):
+    def test_ignored_labels_keep_batches_whole_only_if_the_loss_cannot_be_read(self):
         class Hidden(torch.autograd.Function):
-            forward = backward = staticmethod(lambda _, value: value.clone())
+            @staticmethod
+            def forward(context, logits, labels):
+                with torch.enable_grad():
+                    loss = functional.cross_entropy(logits := logits.detach().requires_grad_(), labels)
+                (context.gradient,) = torch.autograd.grad(loss, logits)
+                return loss.detach()
+
+            @staticmethod
+            def backward(context, factor):
+                return factor * context.gradient, None
 
         for micro_batch in (1, 2):
             assert_close(elastic(MASKED, loop={"micro_batch": micro_batch}), plain(MASKED), rtol=1e-4, atol=1e-5)
-        model, original = network(), torch.autograd.backward
-        with self.assertRaisesRegex(InputError, "its count="), Elastic(model, sgd(model), checkpoint=False) as run:
-            for batch in run.batches(MASKED, **PASS):
-                Hidden.apply(loss_of(model, *batch)).backward()
-                run.step()
-        self.assertIs(torch.autograd.backward, original)
-        parts = nn.ModuleDict({"network": model, "criterion": nn.CrossEntropyLoss(torch.ones(12))})
-        with self.assertRaisesRegex(InputError, "criterion has"), Elastic(parts, sgd(model), checkpoint=False) as run:
-            for tokens, labels in run.batches(WHOLE, **PASS):
-                Hidden.apply(parts.criterion(model(tokens).mT, labels)).backward()
-                run.step()
-        late = TensorDataset(TOKENS, WHOLE.tensors[1].where(torch.arange(18)[:, None] != 7, LABELS))  # beyond the trial
-        with (
-            mock.patch("gradwire.torch.elastic._checks._trials._TRIED_SAMPLES", 2),
-            self.assertRaisesRegex(InputError, "needs a count="),
-            Elastic(model, sgd(model), checkpoint=False) as run,
-        ):
-            for batch in run.batches(late, **PASS):
-                Hidden.apply(loss_of(model, *batch)).backward()
-                run.step()
+        for data in (WHOLE, MASKED):
+            model, original, sizes = network(), torch.autograd.backward, []
+            with Elastic(model, sgd(model), checkpoint=False) as run:
+                for tokens, labels in run.batches(data, **PASS):
+                    Hidden.apply(model(tokens).mT, labels).backward()
+                    sizes.append(len(tokens))
+                    run.step()
+            self.assertEqual(PASS["batch"] in sizes, data is MASKED)
+            self.assertIs(torch.autograd.backward, original)
         with Elastic(model, sgd(model), checkpoint=False) as run:
             for _ in run.batches(MASKED, **PASS):
                 run.step()  # without a backward pass
         self.assertEqual(run.steps, 9)
-        undivided = TensorDataset(*MASKED[:8])
-        assert_close(elastic(undivided, loop={"micro_batch": 8}), plain(undivided), rtol=1e-4, atol=1e-5)
-        alike = TensorDataset(TOKENS, WHOLE.tensors[1].where(torch.arange(6) < 5, -100))
-        assert_close(elastic(alike), plain(alike), rtol=1e-4, atol=1e-5)
 
     @forked
     def test_the_divisor_is_found_through_a_loss_scale_and_recomputation(self):
@@ -499,7 +492,7 @@ class Samples(Case):
                         model(x).square().mean().backward()
                         loaders.update(pids.tolist())
                         seen += x.flatten().tolist()
-                        run.step()
+                        run.step(count=len(x))
                 self.assertEqual(multiprocessing.active_children(), [])
             self.assertEqual(os.getpid() in loaders, num_workers == 0)
             return model.state_dict(), seen

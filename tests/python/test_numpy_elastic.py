@@ -20,10 +20,9 @@ from elastic_case import GroupCase, pause_for_newcomer, wait_for
 from gradwire import Elastic, InputError, MismatchError, NumericError, Stopped
 from gradwire._native import program
 from gradwire.elastic import _stored
-from gradwire.elastic._trial import Sums, Trial
 from numpy_networks import BATCH, STEPS, STYLES, Functional, InPlace, Replacing, X, Y, backpropagate, loss_of
 
-QUIET = {"checkpoint": False, "progress": False}
+QUIET = {"checkpoint": False, "progress": False, "seed": 0}
 EPOCHS = 3
 
 
@@ -126,7 +125,7 @@ class Alone(Case):
     def test_an_error_between_loops_keeps_the_state_of_the_last_step(self):
         def train(fails):
             net = InPlace()
-            with Elastic(net.model, net.update, state=net.state, checkpoint="saved", progress=False) as run:
+            with Elastic(net.model, net.update, state=net.state, **QUIET | {"checkpoint": "saved"}) as run:
                 for epoch in run.epochs(EPOCHS):
                     for x, y in run.batches((X, Y), batch=BATCH):
                         run.step(*backpropagate(net.weights, x, y))
@@ -156,15 +155,74 @@ class Alone(Case):
         first, second = np.concatenate(list(seen(rows, shuffle=True, epochs=2))).reshape(2, -1).tolist()
         self.assertEqual((sorted(first), sorted(second), first != second), (list(rows), list(rows), True))
 
-    def test_a_noisy_trial_follows_the_one_at_the_start(self):
-        def trial(earlier):
-            tried, generator = Trial(samples=100, part_len=5), np.random.default_rng(1)
-            for numbers, _ in tried.runs():
-                tried.add(1, [generator.normal(size=(len(numbers), 50)).sum(axis=0)])
-            return tried.verdict(earlier, must_add_up=True)
+    def test_the_seed_comes_from_the_script_and_stays_with_the_run(self):
+        def train(script_seed, *arguments, **options):
+            np.random.seed(script_seed)
+            return shares_gradients(InPlace(), *arguments, seed=None, **options)
 
-        self.assertEqual(trial(None), Sums(gradient=True, loss=False))
-        self.assertEqual(trial(Sums()), Sums())
+        self.assert_same(train(1), train(1))
+        self.assertFalse(np.array_equal(train(1)[0], train(2)[0]))
+        self.assertRaises(Stopped, train, 1, signal_at(4), checkpoint="saved")
+        self.assert_same(train(2, checkpoint="saved"), train(1))
+
+    def test_a_state_that_grows_and_holds_strings(self):
+        def train(stop=0):
+            weights, state = [np.zeros(12)], {"mode": "warm-up", "scores": [], "gone": 1.0, "big": 2**70}
+
+            def update(gradient, step):
+                moments = state.setdefault("moments", {})
+                moments[0, "first"] = 0.5 * moments.get((0, "first"), 0) + gradient[0]
+                weights[0] -= (0.01 if state["mode"] == "warm-up" else 0.05) * moments[0, "first"]
+                state["last"] = (step, np.float32(weights[0][0]), None)
+
+            with Elastic(weights, update, state=state, **QUIET | {"checkpoint": "saved"}) as run:
+                for _ in run.epochs(EPOCHS):
+                    for x, y in run.batches((X, Y), batch=BATCH, micro_batch=8):
+                        if run.step(None, [x.T @ (x @ weights[0] - y) / len(x)]) and run.steps == stop:
+                            signal.raise_signal(signal.SIGINT)
+                    state["scores"].append(float(np.square(X @ weights[0] - Y).mean()))
+                    state["mode"] = "training"
+                    state.pop("gone", None)
+            return repr(state), weights[0].tobytes()
+
+        for stop in (1, STEPS, 2 * STEPS + 1):
+            self.assertRaises(Stopped, train, stop)
+            self.assertEqual(train(), train())
+
+    def test_convergence_a_rate_of_0_and_untrained_arrays_are_no_errors(self):
+        for rate, has_update in itertools.product((0, 1), (False, True)):
+            model = [np.zeros(2), np.ones(2)]
+
+            def update(gradient, _step, model=model, rate=rate):
+                model[0] -= rate * np.round(gradient[0])
+
+            with Elastic(model, update if has_update else None, **QUIET) as run:
+                for x in run.batches(np.linspace(2.9, 3.1, 8)[:, None], batch=4, steps=600):
+                    errors = model[0] - x.mean()
+                    if not has_update:
+                        update([errors], 0)
+                    run.step(errors @ errors, *[[errors, np.ones(2)]] * has_update)
+            self.assertEqual((run.steps, model[0].tolist()), (600, [3 * rate] * 2))
+
+    def test_the_loss_is_never_that_of_an_earlier_step(self):
+        net, losses = InPlace(), []
+        with Elastic(net.model, net.update, state=net.state, **QUIET) as run:
+            for x, y in run.batches((X, Y), batch=BATCH, steps=3):
+                run.step((5, None, 7)[run.steps], backpropagate(net.weights, x, y)[1])
+                losses.append(run.loss)
+        np.testing.assert_equal(losses, [5, np.nan, 7])
+
+    def test_batches_stay_whole_if_their_parts_do_not_add_up(self):
+        def train(micro_batch):
+            net = InPlace()
+            with Elastic(net.model, net.update, state=net.state, **QUIET) as run:
+                for _ in run.epochs(2):
+                    for x, y in run.batches((X, Y), batch=BATCH, micro_batch=micro_batch):
+                        run.step(*backpropagate(net.weights, x - x.mean(0), y, dropout=0.1))
+            return net.weights
+
+        self.assert_same(train(6), train(None))
+        self.assertEqual(self.log.getvalue().count("computes each batch whole"), 1)
 
     def test_a_summed_gradient_beside_a_mean_loss_and_a_read_only_one(self):
         def update(gradient, _step):
@@ -257,8 +315,9 @@ class Refusals(Case):
         with self.assertRaisesRegex(InputError, "pass a function"), Elastic(net.model, **QUIET) as run:
             for _ in run.epochs(4):
                 for x, y in run.batches((X, Y), batch=BATCH):
-                    net.update(backpropagate(net.weights, x, y)[1])
-                    run.step()
+                    loss, gradient = backpropagate(net.weights, x, y)
+                    net.update(gradient)
+                    run.step(loss)
                 net.weights = [np.clip(array, -5, 5) for array in net.weights]
 
     def test_arguments(self):
@@ -266,7 +325,7 @@ class Refusals(Case):
         cases = {
             "neither changed in place nor replaced": lambda: Elastic(tuple(net.weights)),
             r"state\['rate'\] can be neither": lambda: Elastic(net.weights, state=lambda: {"rate": rate}),
-            "is a str": lambda: Elastic(net.weights, state=["adam"]),
+            "is a set": lambda: Elastic(net.weights, state=[{1}]),
             "has the type int64": lambda: Elastic([np.arange(3)]),
             "no weights": lambda: Elastic([]),
             "needs an update function": lambda: Elastic(net.weights, mode="sync"),
@@ -345,6 +404,16 @@ class Members(Case):
         self.assert_same(first.result(), expected)
         self.assert_same(newcomer.result(), expected)
         self.assertIn("took the group's state", newcomer.log())
+
+    def test_members_take_one_seed(self):
+        def member(script_seed, **options):
+            np.random.seed(script_seed)
+            return shares_gradients(InPlace(), seed=None, **options)
+
+        address = self.coordinator(2)
+        host = Child(self, member, 1, join=address, environment={"GRADWIRE_IS_HOST": "1"})
+        self.assert_same(Child(self, member, 2, join=address).result(), member(1))
+        self.assert_same(host.result(), member(1))
 
 
 class Rounds(Case):

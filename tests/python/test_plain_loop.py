@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Each generated job gives the weights of a plain PyTorch loop over whole batches, or is refused.
+"""Each generated job gives the weights of a plain PyTorch loop over whole batches, or is refused, but not for its loss.
 
 To test a further class, add a function that trains a `Job` and returns the weights by name, and pass it to `check`.
 """
@@ -43,6 +43,7 @@ from torch.utils.data import DataLoader, IterableDataset, TensorDataset
 
 torch.set_num_threads(1)
 EPOCHS, ROUND = 2, len(LOSSES + DOUBTFUL_LOSSES)
+WHOLE = "one member computes each batch whole"
 sgd = functools.partial(torch.optim.SGD, lr=0.05, momentum=0.5)  # Unlike Adam, it shows a wrong scale.
 
 
@@ -297,9 +298,9 @@ def indexed(job):
 
 
 class Case(GroupCase):
-    def check(self, train, jobs, oracle=plain_loop, may_refuse=Job.may_be_refused):
+    def check(self, train, jobs, oracle=plain_loop, may_refuse=Job.may_be_refused, must_divide=Job.adds_up):
         for job in jobs:
-            with self.subTest(str(job)), contextlib.redirect_stderr(io.StringIO()):
+            with self.subTest(str(job)), contextlib.redirect_stderr(io.StringIO()) as log:
                 expected = oracle(job)
                 try:
                     weights = train(job)
@@ -310,13 +311,20 @@ class Case(GroupCase):
                 self.assertIsNotNone(expected, "weights that do not fit were accepted")
                 for name, value in expected.items():
                     np.testing.assert_allclose(weights[name], value, rtol=2e-4, atol=2e-5)
+                if must_divide(job):
+                    self.assertNotIn(WHOLE, log.getvalue())
 
     def check_elastic(self, seeds):
         self.check(elastic, [generate(seed)._replace(saved=None) for seed in seeds])
 
     def check_numpy(self, seeds):
         jobs = [indexed(generate(seed))._replace(saved=None) for seed in seeds]
-        self.check(with_numpy, jobs, may_refuse=lambda job: job.may_be_refused() or job.loss in UNCOUNTED_LOSSES)
+        self.check(
+            with_numpy,
+            jobs,
+            may_refuse=lambda _: False,
+            must_divide=lambda job: job.adds_up() and job.loss not in UNCOUNTED_LOSSES,
+        )
 
     def check_split(self, seeds):
         """Split has no loop in which a script could change gradients, and its loss gets no parameters."""
@@ -346,71 +354,8 @@ class Quick(Case):
     def test_split(self):
         self.check_split(range(2))
 
-    @forked
-    def test_batch_norm_has_the_statistics_of_a_micro_batch(self):
-        """Without micro_batch, those are the batch's. The loss is doubtful, so a trial runs too."""
-        job = indexed(generate(0))._replace(loss="mean times samples", batch=8, clip=None)
-        data = TensorDataset(*data_of(job)[:16])
 
-        def normalizing():
-            return network(job.weights).insert(1, nn.BatchNorm1d(HIDDEN))
-
-        def accumulated(micro_batch):
-            optimizer = sgd((model := normalizing()).parameters())
-            for inputs, targets in DataLoader(data, job.batch):
-                optimizer.zero_grad()
-                loss_of(job, torch.cat(list(map(model, inputs.split(micro_batch or job.batch)))), targets).backward()
-                optimizer.step()
-            return model.state_dict()
-
-        for micro_batch in (None, 4):
-            loop, model = {"batch": job.batch, "micro_batch": micro_batch, "shuffle": False}, normalizing()
-            with Elastic(model, sgd(model.parameters()), checkpoint=False, progress=False) as run:
-                for inputs, targets in run.batches(data, **loop):
-                    loss_of(job, model(inputs), targets).backward()
-                    run.step()
-            torch.testing.assert_close(model.state_dict(), accumulated(micro_batch))
-            with Split(normalizing(), loss=functools.partial(loss_of, job), checkpoint=False, progress=False) as run:
-                list(run.train(data, optimizer=sgd, **loop))
-                torch.testing.assert_close(dict(run.state_dict()), accumulated(micro_batch))
-
-
-class Trials(Case):
-    def train(self, loss, model=None, after=lambda run: None, **loop):
-        """Returns the weights, and the samples of each run of the loop's body."""
-        job, sizes = indexed(generate(0)), []
-        model = model or network(job.weights)
-        with Elastic(model, sgd(model.parameters()), checkpoint=False, progress=False) as run:
-            for inputs, _ in run.batches(data_of(job), **{"batch": 12, "micro_batch": 6, "steps": 1, **loop}):
-                sizes.append(len(inputs))
-                loss(model(inputs)).backward()
-                after(run)
-                run.step()
-        return model.state_dict(), sizes
-
-    @forked
-    def test_only_a_doubtful_loss_repeats_the_body(self):
-        model = nn.Sequential(nn.Linear(FEATURES, 7), nn.BatchNorm1d(7), nn.Dropout(), nn.Linear(7, 1))
-        self.assertEqual(self.train(lambda outputs: outputs.square().mean(), model)[1], [6, 6])
-        self.assertEqual(self.train(lambda outputs: outputs.square().sum() / 3, model)[1], [6, *[6, 2, 4] * 18, 6, 6])
-        self.assertEqual(model[2].p, 0.5)
-
-    @forked
-    def test_dropout_hides_no_coupling_and_noise_is_none(self):
-        def contrastive(outputs):
-            return functional.cross_entropy(outputs @ outputs.T, torch.arange(len(outputs)))
-
-        with self.assertRaisesRegex(InputError, "in-batch negatives.*Leave out micro_batch"):
-            self.train(contrastive, network().insert(1, nn.Dropout()))
-        self.train(lambda outputs: (outputs - torch.randn_like(outputs)).square().sum() / len(outputs))
-
-    @forked
-    def test_a_transpose_is_doubtful_even_if_it_keeps_the_shape(self):
-        def across_samples(outputs):
-            return outputs[:, :, None].transpose(0, 1).cumsum(1).square().mean()
-
-        self.assertRaisesRegex(InputError, "in a trial", self.train, across_samples, micro_batch=CLASSES)
-
+class RareLosses(Case):
     @forked
     def test_obscure_divisors_and_couplings(self):
         """With 2 or 4 samples, a trial's parts are equal, whereas the last micro-batch of a step is smaller."""
@@ -419,12 +364,12 @@ class Trials(Case):
             for loss in OBSCURE_LOSSES + COUPLED_LOSSES
             for batch, size in ((6, 1), (6, 4), (12, 5))
         ]
-        self.check(elastic, jobs)
-        self.check(split, jobs[1::3], may_refuse=lambda _: False)
+        self.check(elastic, jobs, must_divide=lambda job: job.loss in OBSCURE_LOSSES[:4])
+        self.check(split, jobs[1::3])
 
     @forked
     def test_losses_that_add_up_in_most_small_batches(self):
-        jobs = [with_rare_positives(size, loss, size) for loss in SUBTLE_LOSSES for size in (1, 4, 8)]
+        jobs = [with_rare_positives(size, loss, size) for loss in SUBTLE_LOSSES for size in (2, 4, 8)]
         self.check(elastic, jobs + [job._replace(source="stream") for job in jobs[1:12:3]])
 
     @forked
@@ -435,63 +380,23 @@ class Trials(Case):
             elastic, [job._replace(loss=loss, micro_batch=size) for loss in NORMALIZING_LOSSES for size in (2, 6)]
         )
 
-        model = network()
-        model.register_forward_pre_hook(lambda _, inputs: inputs[0] - inputs[0].mean(0))
-        self.assertRaisesRegex(InputError, "normalized by batch", self.train, lambda x: x.square().mean(), model)
-
-    @forked
-    def test_metrics_and_statistics_of_each_sample_raise_no_doubt(self):
-        total = torch.zeros(())
-
-        def loss(outputs):
-            targets = torch.randn_like(outputs)
-            total.add_((outputs > 0).float().mean() + outputs.detach().std().item())
-            return functional.mse_loss(outputs, (targets - targets.mean(1, keepdim=True)).max(targets))
-
-        self.assertEqual(self.train(loss)[1], [6, 6])
-        self.assertFalse(torch.overrides.has_torch_function([total]))
-
     @forked
     def test_an_embedding_that_counts_its_indices(self):
         def model():
             torch.manual_seed(0)
             return nn.Sequential(nn.Embedding(3, CLASSES, scale_grad_by_freq=True))
 
-        data, plain = TensorDataset(torch.arange(8) % 3, torch.arange(8) % CLASSES), model()
-        with (
-            self.assertRaisesRegex(InputError, "by_freq"),
-            Elastic(plain, sgd(plain.parameters()), checkpoint=False) as run,
-        ):
-            for inputs, targets in run.batches(data, batch=8, micro_batch=4):
-                functional.cross_entropy(plain(inputs), targets).backward()
-                run.step()
-        plain = model()
+        data, plain, divided = TensorDataset(torch.arange(8) % 3, torch.arange(8) % CLASSES), model(), model()
         functional.cross_entropy(plain(data[:][0]), data[:][1]).backward()
         sgd(plain.parameters()).step()
+        with Elastic(divided, sgd(divided.parameters()), checkpoint=False) as run:
+            for inputs, targets in run.batches(data, batch=8, micro_batch=4):
+                functional.cross_entropy(divided(inputs), targets).backward()
+                run.step()
+        torch.testing.assert_close(divided.state_dict(), plain.state_dict())
         with Split(model(), checkpoint=False, progress=False) as run:
-            self.assertRaisesRegex(InputError, "by_freq", run.train, data, batch=8, micro_batch=4, optimizer=sgd)
-            list(run.train(data, batch=8, optimizer=sgd))
+            list(run.train(data, batch=8, micro_batch=4, optimizer=sgd))
             torch.testing.assert_close(dict(run.state_dict()), plain.state_dict())
-
-    @forked
-    def test_a_trial_changes_no_random_number(self):
-        def train(factor, **loop):
-            model = network(generate(0).weights).insert(1, nn.Dropout())
-            return self.train(lambda outputs: factor(outputs.square().mean()), model, **loop)[0]
-
-        torch.testing.assert_close(
-            train(lambda loss: loss * 1, num_workers=1), train(lambda loss: loss), rtol=0, atol=0
-        )
-
-    @forked
-    def test_a_trial_may_fail_or_be_stopped(self):
-        original, calls = functional.batch_norm, iter(range(9))
-        with self.assertRaises(RuntimeError) as raised:
-            self.train(lambda outputs: 2 * outputs.view(6, CLASSES).mean())
-        self.assertIn("count=", raised.exception.__notes__[0])
-        _, sizes = self.train(lambda outputs: 2 * outputs.mean(), after=lambda run: next(calls) and run.stop())
-        self.assertEqual(sizes, [6, 6])
-        self.assertIs(functional.batch_norm, original)
 
 
 class TimeFirst(nn.Module):
@@ -504,7 +409,7 @@ class WholeLosses(Case):
 
     DATA = data_of(with_rare_positives(0, "", 1))
 
-    def compare(self, loss, *layers, micro_batch=None):
+    def compare(self, loss, *layers, micro_batch=None, evaluates=True):
         """With a plain loop, in which only the model sees micro-batches."""
         model = network(generate(0).weights).extend(layers)
         plain = copy.deepcopy(model)
@@ -514,10 +419,11 @@ class WholeLosses(Case):
             expected.append(loss(torch.cat(list(map(plain, inputs.split(micro_batch or 20)))), targets))
             expected[-1].backward()
             optimizer.step()
-        expected.append(loss(plain.eval()(self.DATA[:][0]), self.DATA[:][1]))
+        expected += [loss(plain.eval()(self.DATA[:][0]), self.DATA[:][1])] * evaluates
         with Split(model, loss=loss, checkpoint=False, progress=False) as run:
             losses = list(run.train(self.DATA, batch=20, micro_batch=micro_batch, optimizer=sgd, shuffle=False))
-            torch.testing.assert_close(torch.tensor([*losses, run.evaluate(self.DATA)]), torch.stack(expected))
+            losses += [run.evaluate(self.DATA)] if evaluates else []
+            torch.testing.assert_close(torch.tensor(losses), torch.stack(expected))
             torch.testing.assert_close(dict(run.state_dict()), plain.state_dict())
 
     @forked
@@ -527,7 +433,18 @@ class WholeLosses(Case):
 
     @forked
     def test_a_repeated_step_changes_buffers_once(self):
-        self.compare(lambda x, y: functional.mse_loss(x, y[:, 2:]).sqrt(), nn.BatchNorm1d(CLASSES), micro_batch=5)
+        with mock.patch("gradwire.torch.split._run.NORMALIZED_SAMPLES_MIN", 5):
+            self.compare(lambda x, y: functional.mse_loss(x, y[:, 2:]).sqrt(), nn.BatchNorm1d(CLASSES), micro_batch=5)
+
+    @forked
+    def test_batch_norm_gets_whole_batches_in_place_of_small_parts(self):
+        model = network(generate(0).weights).insert(1, nn.BatchNorm1d(HIDDEN))
+        results = []
+        for micro_batch in (None, 4):
+            with Split(copy.deepcopy(model), loss=lambda x, _: x.square().mean(), checkpoint=False) as run:
+                list(run.train(self.DATA, batch=20, micro_batch=micro_batch, optimizer=sgd))
+                results.append(dict(run.state_dict()))
+        torch.testing.assert_close(*results, rtol=0, atol=0)
 
     @forked
     def test_a_loss_may_need_two_samples(self):
@@ -544,6 +461,7 @@ class WholeLosses(Case):
     def test_large_outputs_are_compared_in_part(self):
         with mock.patch.object(_whole_loss, "_BYTES_MAX", 12 * 40):  # 12 samples
             self.compare(lambda x, y: (x - y[:, 2:]).square().sum() / len(x))
+            self.compare(lambda x, y: (x - y[:, 2:]).square().mean().sqrt(), micro_batch=4)
             with self.assertRaisesRegex(InputError, "several micro-batches together"):
                 self.compare(functools.partial(loss_of, generate(0)._replace(loss="share of positives")))
 
@@ -552,7 +470,7 @@ class WholeLosses(Case):
         def root(outputs, targets):
             return (outputs[-1] - targets[:, 2:]).square().mean().sqrt()
 
-        self.assertRaisesRegex(InputError, "not linear", self.compare, root, TimeFirst())
+        self.compare(root, TimeFirst(), evaluates=False)
 
 
 class Many(Case):
@@ -578,7 +496,7 @@ class Many(Case):
         self.check(compiled, [job._replace(reduction="sum"), *(job._replace(loss=loss) for loss in hidden)])
 
     @forked
-    def test_looking_for_statistics_compiles_nothing_twice(self):
+    def test_a_trial_compiles_nothing(self):
         job = indexed(generate(0))._replace(loss="squared error", saved=None, change=None, batch=12, micro_batch=4)
         job, graphs = job._replace(inputs=job.inputs[:12], labels=job.labels[:12], values=job.values[:12]), []
 
@@ -611,15 +529,8 @@ class TrialsInGroups(Case):
         losses = ("weights by their sum", "counted in Python", "scaled sum")
         self.check_group([self.JOB._replace(loss=loss) for loss in losses])
 
-    def test_a_whole_batch_may_be_normalized(self):
-        job = self.JOB._replace(loss="targets by their maximum")
-        self.check_group([job._replace(micro_batch=size) for size in (None, 12)], may_refuse=lambda _: False)
-
-    def test_each_member_refuses(self):
-        for loss in ("standardized targets", "in-batch negatives"):
-            job, address = self.JOB._replace(loss=loss), self.coordinator(2)
-            for member in [Child(self, elastic, job, mode="sync", join=address) for _ in range(2)]:
-                self.assertRaisesRegex(InputError, "in a trial", member.result)
+    def test_all_members_keep_batches_whole(self):
+        self.check_group([self.JOB._replace(loss=loss) for loss in ("targets by their maximum", "in-batch negatives")])
 
 
 if __name__ == "__main__":

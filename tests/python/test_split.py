@@ -65,6 +65,7 @@ from torch.testing import assert_close
 from torch.utils.data import TensorDataset
 from transformers import AutoConfig, AutoModelForCausalLM
 
+_run.NORMALIZED_SAMPLES_MIN = 2  # so that small batches have several micro-batches, also with batch norm
 _SCRATCH = tempfile.TemporaryDirectory()
 MODELS = Path(_SCRATCH.name)
 atexit.register(_SCRATCH.cleanup)

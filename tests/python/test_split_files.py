@@ -184,8 +184,8 @@ class Saving(Case):
     def test_a_checkpoint_of_a_newer_format_is_refused_and_stays(self):
         manifest = Path("saved/step-4-00000000/manifest.json")
         manifest.parent.mkdir(parents=True)
-        manifest.write_text('{"format": 3}')
-        self.assertRaisesRegex(InputError, "has format 3", train, network(), ROWS, checkpoint="saved")
+        manifest.write_text('{"format": 4}')
+        self.assertRaisesRegex(InputError, "has format 4", train, network(), ROWS, checkpoint="saved")
         self.assertEqual(list(Path("saved").glob("*/*")), [manifest])
 
     @forked

@@ -157,14 +157,15 @@ class BatchNorm(Case):
 
         self.assertEqual(sizes(small(), 9, 9, 4), [4, 4, 1])
         self.assertEqual(sizes(small(nn.BatchNorm1d(5).eval()), 9, 9, 4), [4, 4, 1])
-        self.assertEqual(sizes(small(nn.BatchNorm1d(5)), 9, 9, 4), [4, 3, 2])
-        self.assertEqual(sizes(small(nn.BatchNorm1d(5)), 9, 5, 2), [2, 3, 2, 2])
+        self.assertEqual(sizes(small(nn.BatchNorm1d(5)), 9, 9, 4), [9])
+        self.assertEqual(sizes(small(nn.BatchNorm1d(5)), 9, 6, 2), [2, 2, 2, 3])
+        self.assertEqual(sizes(small(nn.BatchNorm1d(5)), 9, 5, 2), [5, 4])
         self.assertEqual(sizes(small(nn.BatchNorm1d(5)), 9, 4, 4), [4, 3, 2])
         spatial = nn.Unflatten(1, (1, 5)), nn.BatchNorm1d(1), nn.Flatten()  # works on one sample, as in a plain loop
         self.assertEqual(sizes(small(*spatial), 9, 4, 4), [4, 4, 1])
         self.assertEqual(sizes(small(*spatial), 4, 4, None), [4])
         self.assertEqual(sizes(small(), 2, 2, None), [1, 1])
-        self.assertRaisesRegex(InputError, "at least 2", sizes, small(nn.BatchNorm1d(5)), 9, 4, 1)
+        self.assertRaisesRegex(InputError, "at least 2", sizes, small(nn.BatchNorm1d(5)), 9, 1, 1)
 
     @forked
     def test_whole_batches_continue_a_run_with_micro_batches(self):

@@ -97,7 +97,9 @@ class Checkpoints:
         self._final = self.directory / f"{FINAL}{form.export_suffix}"
         self.timer = Timer(every, _COST_RATIO)
         self.resumed: Path | None = None
+        self.seed = 0  # of the run, which each file keeps
         self.has_failed = False  # to write a file
+        self.has_lost_result = False  # That file was the final one.
         self._result: _Result | None = None
         self._foreign: dict[Path, tuple[int, int] | None] = {}  # the stamps of the files that this member ignores
         if _lineage.is_joiner() and _lineage.current():
@@ -174,7 +176,7 @@ class Checkpoints:
             state = {_lineage.KEY: _lineage.current(), **state}
         try:
             with replacing(path) as file:
-                write({FORMAT: self._form.number, **state, "description": self._description}, file)
+                write({FORMAT: self._form.number, "seed": self.seed, **state, "description": self._description}, file)
         except (OSError, InputError, RuntimeError) as error:  # torch.save reports a full disk as the last
             self.has_failed = True
             log(f"cannot write {path}: {error.__context__ if isinstance(error.__context__, OSError) else error}")
@@ -231,7 +233,14 @@ class Checkpoints:
             self._form.export(whole, file)
             written = file.tell()
 
-        return written if self._write(self._final.name, state, write) else 0
+        self.has_lost_result = not self._write(self._final.name, state, write)
+        return 0 if self.has_lost_result else written
+
+    def describe_lost_result(self) -> str:
+        return (
+            f"warning: {self._final} could not be written, so the result is only where the script has saved it. "
+            "Repeating the command resumes from the newest checkpoint, if there is one"
+        )
 
     def finish(self, step: int) -> None:
         """For the member that has saved the result. Leaves nothing to resume from."""

@@ -3,6 +3,7 @@
 
 import abc
 import contextlib
+import inspect
 import math
 import os
 import socket
@@ -17,12 +18,13 @@ from ..errors import InputError, Stopped
 from ._checkpointing import RUNS, check_interval, default_directory
 from ._console import Progress
 from ._launch import Placement
-from ._member import MERGES, MODES, ROLES, Status
+from ._member import MERGES, MODES, ROLES, Pass, Status
 from ._options import Options
 from ._randomness import GlobalGenerators, epoch_seed
 from ._session import BaseSession
 from ._settings import integer
 from ._signals import Signals
+from ._trial import whole_line
 
 _REFRESH_MAX_MS = 2**32 - 1
 _Session = TypeVar("_Session", bound=BaseSession[Any])
@@ -30,6 +32,12 @@ _Session = TypeVar("_Session", bound=BaseSession[Any])
 
 def _encoded(text: str | None) -> bytes | None:
     return None if text is None else text.encode()
+
+
+def place_of_caller() -> str:
+    """Identifies a loop, and with it a loss. Call it from `batches`."""
+    frame = getattr(getattr(inspect.currentframe(), "f_back", None), "f_back", None)
+    return f"{frame.f_code.co_name}:{frame.f_lineno}" if frame else ""
 
 
 class Times(NamedTuple):
@@ -48,7 +56,7 @@ class BaseElastic(abc.ABC, Generic[_Session]):
         *,
         mode: str | None,
         merge: str,
-        seed: int,
+        seed: int | None,
         codec: str | None,
         own_data: bool,
         checkpoint: str | os.PathLike[str] | bool,
@@ -65,13 +73,15 @@ class BaseElastic(abc.ABC, Generic[_Session]):
             raise InputError(f"merge is {merge!r}; expected one of {', '.join(MERGES)}")
         if own_data and mode == "sync":
             raise InputError("own_data needs mode local or auto, not sync")
-        self._seed, self._own_data = integer("seed", seed, 0), own_data
+        # This identifies the run and its directory. A seed that is drawn does not, since each start draws a new one.
+        self._stated_seed, self._own_data = 0 if seed is None else integer("seed", seed, 0), own_data
         self._options = Options(
             mode=MODES.index("local" if own_data else mode),
             codec=_encoded(codec),
             merge=MERGES.index(merge),
             key_file=own_key_path(key_file),
             impair=_encoded(impair),
+            seed=self._draw_seed() if seed is None else self._stated_seed,
         )
         warn_of_fractions(self._options.impair)
         self._join, self._name = join, name
@@ -85,8 +95,13 @@ class BaseElastic(abc.ABC, Generic[_Session]):
         self._is_after_step = False  # the library has not been asked for a task since the latest step
         self._started: float | None = None  # when the script got the micro-batch that it has not handed in yet
         self._must_stop = False  # once that has been handed in
+        self._whole_loops: set[str] = set()  # the places of those for which this process has asked for whole batches
 
     # ---------- what a subclass provides ----------
+
+    @abc.abstractmethod
+    def _draw_seed(self) -> int:
+        """Returns 32 bits from the script's global generator."""
 
     @abc.abstractmethod
     def _settle(self) -> None:
@@ -209,7 +224,7 @@ class BaseElastic(abc.ABC, Generic[_Session]):
     def _wait_for_group(self, cleanup: contextlib.ExitStack) -> None:
         """From here on, the end of the block cleans up."""
         try:
-            self._joined().advance()
+            self._joined().enter_run()
         except Stopped as stop:
             log(str(stop))
             raise
@@ -296,13 +311,29 @@ class BaseElastic(abc.ABC, Generic[_Session]):
                     continue
                 if not loops.behind and self._status().is_stopped:
                     break
-                self._epoch_generators.seed(epoch_seed(call[0], epoch, self._seed))
+                self._epoch_generators.seed(epoch_seed(call[0], epoch, session.seed))
                 yield epoch
                 self._settle()
                 following = epoch + 1
         finally:
             loops.close_epochs(call)
             self._epoch_generators.restore()
+
+    def _begin_pass(self, settings: Pass, place: str) -> None:
+        session = self._joined()
+        session.loops.forget_reports()
+        session.begin_loop()
+        session.member.begin(settings)
+        if place in self._whole_loops:
+            session.member.keep_whole()
+
+    def _keep_whole(self, place: str, reason: str) -> None:
+        """Drops the unfinished step. Advance to the next task afterwards."""
+        session = self._joined()
+        session.verdicts[place] = reason
+        self._whole_loops.add(place)
+        log(whole_line(reason))
+        session.member.keep_whole()
 
     def _check_current(self, loop: object) -> None:
         if self._loop is not loop:

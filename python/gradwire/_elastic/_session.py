@@ -2,11 +2,12 @@
 """One process's part in a run: follows the library's tasks, and keeps the checkpoints. A subclass has the model."""
 
 import abc
+import atexit
 import contextlib
 import math
 import time
 from collections.abc import Callable
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 from .._finished import resume_advice
 from .._lineage import note_checkpoints
@@ -36,10 +37,13 @@ class BaseSession(abc.ABC, Generic[_Held]):
         self._placement, self.checkpoints, self._signals = placement, checkpoints, signals
         self.is_open, self.is_in_group = False, placement.address is not None
         self.on_wait: Callable[[], None] = lambda: None  # called whenever a short wait has brought no task
+        self._seed, self._is_seed_final = 0, False  # It is this member's own until it has entered the run.
         self.updates = 0  # optimizer steps of this process
         self.after_step: Callable[[], None] = lambda: None  # also for steps that only other members have computed
         self.after_skipping: Callable[[], None] = lambda: None  # the main member has loaded the group's state
         self.missed = Missed()
+        # Of the run's trials, by the place of each loop in the script. A text says why its batches stay whole.
+        self.verdicts: dict[str, Any] = {}
         self.has_dry_run = False  # the task is a step, before which the loop's body is to run
         self._checked_updates = 0  # when a checkpoint was last considered
         self._needs_barrier = False
@@ -102,6 +106,9 @@ class BaseSession(abc.ABC, Generic[_Held]):
     def tell_role(self) -> bool:
         """Returns whether this is the main member, to the script."""
         return self.is_main()
+
+    def _on_seed(self) -> None:
+        return
 
     def _before_loop(self) -> None:
         return
@@ -181,10 +188,33 @@ class BaseSession(abc.ABC, Generic[_Held]):
 
     # ---------- joining and leaving ----------
 
+    @property
+    def seed(self) -> int:
+        return self._seed
+
+    def use_seed(self, seed: int) -> None:
+        self._seed = seed
+        if self.checkpoints:
+            self.checkpoints.seed = seed
+        self._on_seed()
+
+    def enter_run(self) -> None:
+        """Waits for the group, and takes its seed."""
+        self.advance()
+        self.use_seed(self.status().seed)
+        self._is_seed_final = True
+
+    def _check_seed(self) -> None:
+        """The script may have drawn its samples, and anything else, from the earlier one."""
+        if self._is_seed_final and self.status().seed != self._seed:
+            raise MismatchError("the group has changed to a longer run with a different seed; start this member again")
+
     def resume(self, options: Options, *, loads_checkpoint: bool = True) -> None:
         """Loads the newest checkpoint, if there is one, and completes the options."""
         if loads_checkpoint and self.checkpoints and (saved := self.checkpoints.load()):
             self._restore(saved, self.checkpoints.resumed, saved["step"])
+            options.seed = saved["seed"]
+            self.use_seed(saved["seed"])
             progress = self._progress_in(saved)
             options.progress, options.progress_len = progress, len(progress)
             log(self.checkpoints.describe_resumption())
@@ -232,6 +262,9 @@ class BaseSession(abc.ABC, Generic[_Held]):
         with self._signals:
             if self.checkpoints and self.status().is_saved and self.is_main():
                 self.checkpoints.finish(self.status().steps)
+            elif self.checkpoints and self.checkpoints.has_lost_result and not self.status().is_saved:
+                self._write_checkpoint(self.checkpoints)  # It may fit where the result did not.
+                atexit.register(log, self.checkpoints.describe_lost_result())
             elif self.checkpoints and (self.status().is_saved or is_at_home):
                 self.checkpoints.retire()
 
@@ -409,6 +442,8 @@ class BaseSession(abc.ABC, Generic[_Held]):
             self._take_control()
             while True:
                 self._next()
+                if task.kind == Kind.LOAD:
+                    self._check_seed()
                 is_over = task.kind in (Kind.COMPUTE, Kind.DONE)
                 is_step = is_in_loop and task.kind == Kind.STEP
                 if is_step and not self._is_local_step():

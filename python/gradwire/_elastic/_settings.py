@@ -24,6 +24,11 @@ def first_difference(theirs: str, own: str) -> tuple[str, str] | None:
     return next((pair for pair in pairs if pair[0] != pair[1]), None)
 
 
+def stated_seed(description: str) -> int:
+    """For a checkpoint that has no seed of its own. Its run used the one in its description."""
+    return int(dict(line.partition(": ")[::2] for line in description.split("\n"))["seed"])
+
+
 def integer(name: str, value: int, least: int = 1) -> int:
     """ctypes would truncate silently."""
     with contextlib.suppress(TypeError):

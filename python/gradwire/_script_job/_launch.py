@@ -34,5 +34,7 @@ def script_launch(settings: dict[str, Any], files: Mapping[str, object], folder:
     lineage = settings.get("lineage", "")
     if not (isinstance(lineage, str) and re.fullmatch("[0-9a-f]{0,16}", lineage)):
         raise InputError("the lineage of the host's checkpoints is invalid; expected up to 16 hexadecimal digits")
-    variables = Variables.of_job(settings).passed | ({_lineage.VARIABLE: lineage} if lineage else {})
+    # With one seed for hashes, all members order a set of strings alike, also when the run is resumed.
+    variables = {"PYTHONHASHSEED": "0", **Variables.of_job(settings).passed}
+    variables |= {_lineage.VARIABLE: lineage} if lineage else {}
     return Launch([sys.executable, *script_command(settings, files)], folder, variables)

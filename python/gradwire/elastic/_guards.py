@@ -6,6 +6,7 @@ gradient and its number. A member that joins or resumes then has nothing to repl
 whether a script keeps to that.
 """
 
+import math
 import time
 from collections.abc import Callable
 from typing import NamedTuple
@@ -14,11 +15,14 @@ import numpy as np
 
 from ..errors import InputError
 from ._layout import Layout
-from ._tree import Array, Entries, Tree
+from ._tree import Array, Entries, Tree, are_equal
 
 _TIME_SHARE = 0.005  # that the checks of a long run may take
 _FIRST_CHECKS = 4
-_STEPS_TO_CHANGE, _UNWATCHED_STEPS = 10, 256
+_STEPS_TO_DOUBT, _STEPS_TO_CHANGE, _UNWATCHED_STEPS = 3, 10, 256
+_DOUBT_GROWTH = 4  # of the steps after which a step is repeated again
+_REPETITIONS = 10  # Random losses are in order once in 1.8 million times.
+_STEADY_GROWTH = 0.05  # the difference between two increments, as a part of one
 _ROUNDING = 1e-3  # of an array's norm; `exp` and the like differ between CPUs
 
 Update = Callable[[list[Array]], object]
@@ -42,7 +46,7 @@ class Seal:
 
     def find_change(self) -> str | None:
         hashes = self._hashes
-        return hashes and next((name for name, now in self._tree.hashes().items() if now != hashes[name]), None) or None
+        return None if hashes is None else _first_difference(hashes, self._tree.hashes())
 
     def open(self) -> None:
         if name := self.find_change():
@@ -56,7 +60,8 @@ class Seal:
 class Movement:
     """Notices that the script trains other arrays than those that it has passed.
 
-    The first steps must change each array. Later, and for a function, a few steps must change at least one.
+    An array that steps do not change raises only a doubt: the run may have converged, or have a rate of 0. The same
+    step is then repeated from the same model and state. If its loss keeps moving one way, something else is learning.
     """
 
     def __init__(self, tree: Tree, layout: Layout, *, is_function: bool) -> None:
@@ -65,41 +70,57 @@ class Movement:
         self._unchanged = self._names  # It is empty while no step is watched.
         self._hashes: dict[str, int] | None = None
         self._steps = 0  # since the watch began or ended
+        self._has_moved = False
+        self._doubt_after = _STEPS_TO_DOUBT
+        self._losses: list[float] = []  # of the repetitions
 
-    def allow_unchanged_arrays(self) -> None:
-        self._needs_each = False
+    def note_training(self) -> None:
+        """The model comes from a run that has taken steps."""
+        self._needs_each, self._has_moved = False, True
 
     def watch_again(self) -> None:
         """The script may have replaced its containers since."""
         if not (self._unchanged or self._is_function):
             self._unchanged, self._needs_each, self._steps = self._names, False, 0
+            self._doubt_after = _STEPS_TO_CHANGE
 
     def before_step(self, gradient: list[Array] | None = None) -> None:
         if self._steps >= _UNWATCHED_STEPS:
             self.watch_again()
-        is_watched = self._unchanged and (gradient is None or any(array.any() for array in gradient))
+        is_near = self._doubt_after - self._steps <= _STEPS_TO_CHANGE
+        is_watched = self._unchanged and is_near and (gradient is None or any(array.any() for array in gradient))
         self._hashes = self._tree.hashes() if is_watched else None
+        self._steps += not (self._unchanged and is_near)
 
     def after_step(self) -> None:
         if self._hashes is None:
-            self._steps += not self._unchanged
             return
-        changed = {name for name, now in self._tree.hashes().items() if now != self._hashes[name]} & self._unchanged
+        now = self._tree.hashes()
+        changed = {name for name in self._unchanged if now[name] != self._hashes[name]}
         self._unchanged = frozenset() if changed and not self._needs_each else self._unchanged - changed
+        self._has_moved |= bool(changed)
         self._steps += 1
-        if self._unchanged and self._steps == _STEPS_TO_CHANGE:
-            self._refuse()
 
-    def check(self) -> None:
-        """For the end of a short run. Its first step may have a rate of 0."""
-        if self._needs_each and self._unchanged and self._steps > 1:
-            self._refuse()
+    @property
+    def is_in_doubt(self) -> bool:
+        """Call `add_repetition` while this holds."""
+        return bool(self._unchanged) and self._steps >= self._doubt_after
 
-    def _refuse(self) -> None:
+    def add_repetition(self, loss: float | None) -> None:
+        if loss is None and not self._has_moved and self._steps >= _STEPS_TO_CHANGE:
+            self._refuse(". If that is intended, give run.step() the loss")
+        self._losses.append(math.nan if loss is None else loss)
+        changes = np.diff(self._losses)
+        if not ((changes < 0).all() or (changes > 0).all()):
+            self._losses, self._doubt_after = [], _DOUBT_GROWTH * self._steps
+        elif len(self._losses) == _REPETITIONS:
+            self._refuse(", although the script is learning")
+
+    def _refuse(self, detail: str) -> None:
         raise InputError(
-            f"{self._steps} steps have not changed {min(self._unchanged)}. If your code replaces arrays or lists, "
-            "or leaves some arrays as they are, pass a function that returns the present ones, as in "
-            "Elastic(lambda: (net.weights, net.biases)). What `update` returns is not used"
+            f"{self._steps} steps have not changed {min(self._unchanged)}{detail}. If your code replaces arrays or "
+            "lists, pass a function that returns the present ones, as in Elastic(lambda: (net.weights, net.biases)). "
+            "What `update` returns is not used"
         )
 
 
@@ -182,7 +203,17 @@ class UpdateTrial:
 
 
 def _first_difference(first: Entries, second: Entries) -> str | None:
-    return next((name for name, each in first.items() if not np.array_equal(each, second[name], equal_nan=True)), None)
+    return next((name for name, each in first.items() if not are_equal(each, second.get(name))), None)
+
+
+def check_accumulation(gradients: list[Array]) -> None:
+    """Takes those of three equal bodies. A buffer that each adds to looks like noise, but grows steadily."""
+    first, second = np.diff(gradients, axis=0)
+    if np.linalg.norm(second - first) < _STEADY_GROWTH * np.linalg.norm(first):
+        raise InputError(
+            "each micro-batch's gradient includes those before it; set it to zero before each backward pass, and not "
+            "in `update`"
+        )
 
 
 def check_drift(own: Entries, theirs: Entries) -> None:

@@ -1,13 +1,12 @@
 # SPDX-License-Identifier: MIT
 """The user's interface, and its loops."""
 
-import inspect
 import math
 import os
 import time
 import zlib
 from collections.abc import Iterator
-from typing import Any, Self
+from typing import Any, NamedTuple, Self
 
 import numpy as np
 
@@ -15,19 +14,29 @@ from .._elastic._checkpoints import Checkpoints
 from .._elastic._launch import Placement
 from .._elastic._loops import STEPS_MAX
 from .._elastic._member import MERGES, MODES, Kind, OptimizerKind, Pass, Task, Verdict
-from .._elastic._randomness import GlobalGenerators, micro_batch_seed, task_seed
-from .._elastic._run import BaseElastic
+from .._elastic._randomness import GlobalGenerators, micro_batch_seed
+from .._elastic._run import BaseElastic, place_of_caller
 from .._elastic._settings import as_count, as_number, integer
 from .._elastic._signals import GRACE_S
+from .._elastic._trial import ANNOUNCEMENT, NOT_SHOWN, SUM, WHOLE_NOTE, Body, Run, Trial, part_sizes, sampled
 from .._keys import KeyFile
+from .._terminal import log
 from ..errors import Error, InputError, NumericError
 from ._data import Data
+from ._guards import check_accumulation
 from ._session import Replica, Session, Update
 from ._stored import ArrayForm
 from ._tree import Array, Entries
-from ._trial import NOTE, Sums, Trial
 
 _OWN_STEP_S = 120
+_TRIED_MICRO_BATCHES = 4
+
+
+class _Sums(NamedTuple):
+    """What is a sum over the samples, and not a mean."""
+
+    gradient: bool = False
+    loss: bool = False
 
 
 class _Loop:
@@ -67,7 +76,7 @@ class Elastic(BaseElastic[Session]):
         state: Any = None,
         mode: str | None = None,
         merge: str = "auto",
-        seed: int = 0,
+        seed: int | None = None,
         codec: str | None = None,
         own_data: bool = False,
         checkpoint: str | os.PathLike[str] | bool = True,
@@ -106,9 +115,14 @@ class Elastic(BaseElastic[Session]):
         self._replica.trial.needs_elementwise = MODES[options.mode] == "auto" and codec is None
         self._generators, self._epoch_generators = GlobalGenerators(), GlobalGenerators()
         self._data_hashes: dict[int, int] = {}
-        self._sums: dict[str, Sums] = {}  # by the place of a loop that has had its trial
-        self._trial: Trial | None = None  # It outlasts a loop that an exception ends.
+        self._sums: dict[str, _Sums] = {}  # by the place of a loop that has had its trial
+        self._trial: Trial | None = None
+        self._note = ""  # for an error of the script. It outlasts a loop that the error ends.
         self._before_body: Entries | None = None  # during a body whose own step must be undone
+        self._is_repeating = False  # That body is one of `_repeated_steps`.
+
+    def _draw_seed(self) -> int:
+        return int(np.random.randint(2**32, dtype=np.uint32))  # noqa: NPY002
 
     # ---------- joining and leaving ----------
 
@@ -122,7 +136,7 @@ class Elastic(BaseElastic[Session]):
                 f"names, shapes and types: {zlib.crc32(shapes.encode()):08x}",
                 f"state: {len(tree.names) - len(slots)} entries, {zlib.crc32(ascii(tree.names).encode()):08x}",
                 f"steps: {'by update' if self._replica.update else 'in the loop'}",
-                f"seed: {self._seed}",
+                f"seed: {self._stated_seed}",
             ]
         )
 
@@ -135,6 +149,7 @@ class Elastic(BaseElastic[Session]):
                 Checkpoints(directory, description, self._checkpoint_every, ArrayForm()) if directory else None
             )
             session = Session(self._replica, placement, checkpoints, self._progress, self._signals)
+            session.use_seed(options.seed)
             session.resume(options)
             self._replica.layout.describe_vector(options)
             options.description = description.encode()
@@ -150,8 +165,8 @@ class Elastic(BaseElastic[Session]):
         return self
 
     def _annotate(self, error: BaseException) -> None:
-        if self._trial and isinstance(error, Exception) and not isinstance(error, Error):
-            error.add_note(NOTE)
+        if self._note and isinstance(error, Exception) and not isinstance(error, Error):
+            error.add_note(self._note)
 
     # ---------- the training loop ----------
 
@@ -186,7 +201,7 @@ class Elastic(BaseElastic[Session]):
         }
         self._settle()
         loops = session.loops
-        shuffle_seed = [self._seed, loops.next_pass] if shuffle else None
+        shuffle_seed = [session.seed, loops.next_pass] if shuffle else None
         data = Data(dataset, settings["batch"], shuffle_seed, drop_last=drop_last and not self._own_data)
         of_id = zlib.crc32(ascii((data_id, bool(shuffle))).encode())
         settings["data_hash"] = data.hash(self._data_hashes) if data_id is None else of_id
@@ -195,11 +210,10 @@ class Elastic(BaseElastic[Session]):
         opened = Pass(own_data=self._own_data, number=loops.next_pass + 1, **settings)
         if session.is_in_group and loops.is_in_epochs() and not self._own_data:
             opened.planned_steps = min(loops.steps_of_epochs(), STEPS_MAX)
-        loops.forget_reports()
-        session.begin_loop()
-        session.member.begin(opened)
-        caller = getattr(inspect.currentframe(), "f_back", None)
-        self._loop = loop = _Loop(data, opened, f"{caller.f_code.co_name}:{caller.f_lineno}" if caller else "")
+        place = place_of_caller()
+        self._begin_pass(opened, place)
+        self._loop = loop = _Loop(data, opened, place)
+        self._note = WHOLE_NOTE if place in self._whole_loops else ""
         return self._micro_batches(session, loop)
 
     def _advance(self, session: Session) -> None:
@@ -224,6 +238,8 @@ class Elastic(BaseElastic[Session]):
             while task.kind != Kind.DONE or session.needs_extra_body():
                 if task.kind != Kind.COMPUTE:
                     yield from self._extra_body(session, loop)
+                elif self._replica.movement.is_in_doubt:
+                    yield from self._repeated_steps(session, loop)
                 elif self._needs_trial(task, loop):
                     yield from self._trial_bodies(session, loop)
                 else:
@@ -231,6 +247,7 @@ class Elastic(BaseElastic[Session]):
                     yield loop.data.fetch(task)
                     self._end_body(session, loop)
             self._replica.seal.open()
+            self._note = ""
             self._end_loop()
             session.complete_loop()
             session.hold()
@@ -248,7 +265,7 @@ class Elastic(BaseElastic[Session]):
 
     def _begin_body(self, session: Session, seed: int, *, is_dropped: bool) -> None:
         replica = self._replica
-        self._generators.seed(micro_batch_seed(seed, self._seed))
+        self._generators.seed(micro_batch_seed(seed, session.seed))
         if not replica.update:
             replica.seal.open()
             if is_dropped:
@@ -273,6 +290,7 @@ class Elastic(BaseElastic[Session]):
     def _drop_body(self) -> None:
         """A step of the script's own stays, unless it was only a measurement."""
         before, self._before_body, self._started = self._before_body, None, None
+        self._is_repeating = False
         if before is not None:
             self._replica.tree.set(before)
 
@@ -292,25 +310,76 @@ class Elastic(BaseElastic[Session]):
                 session.rewind()
             self._advance_to_body(session)
 
+    def _repeated_steps(self, session: Session, loop: _Loop) -> Iterator[Any]:
+        """Takes the same step several times, and undoes each. The member keeps its task meanwhile."""
+        task, movement = session.member.task, self._replica.movement
+        while movement.is_in_doubt and task.kind == Kind.COMPUTE:
+            self._begin_body(session, task.seed, is_dropped=True)
+            self._before_body, self._is_repeating = self._replica.tree.copy(), True
+            yield loop.data.fetch(task)
+            self._end_body(session, loop)
+
+    def _end_repeated_step(self, session: Session, loss: float | None, arrays: list[Array] | None) -> None:
+        if arrays is not None:
+            loss = sum(float(np.square(array).sum()) for array in arrays) if loss is None else loss
+            slots = self._replica.layout.slots
+            session.call_update(
+                session.member.task.step, [array.astype(slot.dtype) for array, slot in zip(arrays, slots, strict=True)]
+            )
+        self._drop_body()
+        self._replica.movement.add_repetition(loss)
+
     def _needs_trial(self, task: Task, loop: _Loop) -> bool:
-        is_known = loop.gives_counts or loop.place in self._sums or not self._replica.update
-        return not is_known and (task.weight < 1 or (not task.is_synchronous and self._joined().is_in_group))
+        """A local step is a part of the batch, and must be as long as one on all of it."""
+        is_known = loop.gives_counts or loop.place in self._sums or loop.place in self._whole_loops
+        is_part = task.weight < 1 or (not task.is_synchronous and self._joined().is_in_group)
+        # A member that is only being measured cannot change the group's steps.
+        is_postponed = task.is_rehearsal and isinstance(self._joined().verdicts.get(loop.place), str)
+        return bool(self._replica.update) and is_part and not (is_known or is_postponed)
+
+    def _runs_of(self, trial: Trial, session: Session, loop: _Loop) -> Iterator[Run]:
+        if not isinstance(session.verdicts.get(loop.place), str):
+            yield from trial.runs()
+        if trial.is_random and not trial.fitting:
+            yield from [Run(list(range(sum(trial.parts))), 0, 0)] * 3
+            check_accumulation([np.concatenate(body.gradient) for body in trial.bodies[-3:]])
+
+    def _conclude(self, trial: Trial, session: Session, loop: _Loop) -> None:
+        """All members must agree, which with noise only the run's first verdict ensures."""
+        verdict = session.verdicts.get(loop.place)
+        if not (isinstance(verdict, str) or (verdict and (trial.is_random or trial.is_open))):
+            verdict = (SUM in trial.fitting, trial.reports_sum) if trial.fitting else NOT_SHOWN
+        session.verdicts[loop.place] = verdict
+        if not isinstance(verdict, str) or loop.micro_batch >= loop.batch:
+            self._sums[loop.place] = _Sums() if isinstance(verdict, str) else _Sums(*verdict)
+        elif not session.member.task.is_rehearsal:
+            self._keep_whole(loop.place, verdict)
+            self._note = WHOLE_NOTE
+            self._advance_to_body(session)
 
     def _trial_bodies(self, session: Session, loop: _Loop) -> Iterator[Any]:
-        """The member keeps its task meanwhile. A count, or a stop, ends the trial."""
-        part_len = loop.micro_batch if loop.micro_batch < loop.batch else -(-loop.batch // 2)
-        self._trial = trial = Trial(loop.data.order.epoch_len, part_len)
-        for numbers, seed in trial.runs():
-            self._begin_body(session, task_seed(seed), is_dropped=True)
-            yield loop.data.load(numbers)
+        """The member keeps its task meanwhile. Only a first body shows whether the script gives counts."""
+        task, epoch_len = session.member.task, loop.data.order.epoch_len
+        parts = part_sizes(min(loop.micro_batch, loop.batch))
+        spread = np.arange(0, epoch_len, max(epoch_len // (_TRIED_MICRO_BATCHES * sum(parts)), 1))
+        self._trial = trial = Trial(parts, len(spread))
+        if loop.gives_counts is None:
+            self._begin_body(session, task.seed, is_dropped=True)
+            yield loop.data.fetch(task)
             self._end_body(session, loop)
-            if loop.gives_counts or session.member.task.kind != Kind.COMPUTE:
-                self._trial = None
-                return
-        self._trial = None
-        earlier = session.verdicts.get(loop.place)
-        sums = trial.verdict(Sums(*earlier) if earlier else None, must_add_up=loop.micro_batch < loop.batch)
-        self._sums[loop.place], session.verdicts[loop.place] = sums, tuple(sums)
+        if task.kind == Kind.COMPUTE and not loop.gives_counts:
+            self._note = trial.note
+            for number, run in enumerate(self._runs_of(trial, session, loop)):
+                if number == 0:
+                    log(ANNOUNCEMENT)
+                self._begin_body(session, run.seed, is_dropped=True)
+                yield loop.data.load(spread[run.rows])
+                self._end_body(session, loop)
+                if task.kind != Kind.COMPUTE:  # The script has stopped the run.
+                    break
+        self._trial, self._note = None, ""
+        if task.kind == Kind.COMPUTE and not loop.gives_counts:
+            self._conclude(trial, session, loop)
 
     def _end_loop(self) -> None:
         assert self._session
@@ -323,7 +392,7 @@ class Elastic(BaseElastic[Session]):
         session = self._joined()
         self._end_loop()
         self._replica.seal.forget()
-        self._trial, session.is_stepping = None, False
+        self._trial, self._note, session.is_stepping = None, "", False
         self._signals.end_grace()
         self._stop_if_asked()
         self._is_after_step = False
@@ -389,10 +458,13 @@ class Elastic(BaseElastic[Session]):
             elif session.missed.periods:
                 self._drop_body()
                 return session.missed.follows_step and bool(session.loops.behind)
-            elif self._trial and arrays is not None:
-                self._trial.add(value, arrays)
+            elif self._is_repeating:
+                self._end_repeated_step(session, value, arrays)
+            elif self._trial and arrays is not None and counted is None:
+                self._trial.add(Body(list(map(sampled, arrays)), loss=math.nan if value is None else value))
                 self._drop_body()
             else:
+                self._trial = None
                 self._hand_in(session, value, arrays, counted)
                 self._drop_body()
                 self._advance(session)

@@ -32,6 +32,11 @@ _CHECKS_AFTER_DRIFT = 64  # The library compares the members' weights every 32 s
 _CHANGING = (Kind.STEP, Kind.SET_WEIGHTS, Kind.LOAD, Kind.RESTORE)
 
 
+def _state_of(task: Task) -> bytes:
+    """ctypes.string_at takes its length as a C int."""
+    return bytes((ctypes.c_char * task.state_len).from_address(task.state))
+
+
 class Replica:
     """What the script has given to Elastic."""
 
@@ -58,7 +63,6 @@ class Session(BaseSession[StateDict]):
         self.replica, self._tree = replica, replica.tree
         self.is_in_loop = False
         self.is_stepping = False  # The script's own step may have begun to change the model.
-        self.verdicts: dict[str, tuple[bool, ...]] = {}  # of the run's trials, by the place of each loop
         self._has_computed = False
         self._exact_steps = -1  # after this member's latest step, if all members have taken that alike
         self._observed = 0.0
@@ -83,8 +87,8 @@ class Session(BaseSession[StateDict]):
         self.verdicts |= state["verdicts"]
         self._held = None
         self.replica.seal.forget()
-        if steps:  # Late in a run, a rate may be too small to change each array.
-            self.replica.movement.allow_unchanged_arrays()
+        if steps:
+            self.replica.movement.note_training()
 
     def _read_weights(self, address: int) -> None:
         self._tree.set(self.replica.layout.weights_at(address))
@@ -118,9 +122,6 @@ class Session(BaseSession[StateDict]):
             return "the model in a step that did not end"
         return self.replica.seal.find_change()
 
-    def _before_finish(self) -> None:
-        self.replica.movement.check()
-
     # ---------- the library's tasks ----------
 
     @property
@@ -136,7 +137,7 @@ class Session(BaseSession[StateDict]):
             self._observed = now
             super()._update_progress()
 
-    def _call_update(self, step: int, arrays: list[Array]) -> None:
+    def call_update(self, step: int, arrays: list[Array]) -> None:
         assert self.replica.update
         self.replica.update(self.replica.layout.in_form(arrays), step)
 
@@ -147,11 +148,11 @@ class Session(BaseSession[StateDict]):
         gradient = replica.gradients.take_step(task)
         replica.movement.before_step(gradient)
         if replica.trial.is_pending:
-            replica.trial.before_step(functools.partial(self._call_update, step), gradient, self.loops.next_pass)
+            replica.trial.before_step(functools.partial(self.call_update, step), gradient, self.loops.next_pass)
             if replica.trial.needs_elementwise and not replica.trial.is_pending:
                 self.member.judge_rounds(Verdict.PASSED, "`update` treats each value by itself")
         start = time.perf_counter()
-        self._call_update(step, gradient)
+        self.call_update(step, gradient)
         task.seconds = time.perf_counter() - start
         self._exact_steps = task.step + 1 if task.is_synchronous else -1
         replica.movement.after_step()
@@ -183,9 +184,9 @@ class Session(BaseSession[StateDict]):
         elif task.kind == Kind.SET_WEIGHTS:
             self.replica.layout.set_weights(task.first, floats_at(task.vector, task.floats))
         elif task.kind == Kind.LOAD:
-            self._load(decode(ctypes.string_at(task.state, task.state_len), "the group's state"))
+            self._load(decode(_state_of(task), "the group's state"))
         else:
-            self._tree.set(decode(ctypes.string_at(task.state, task.state_len), "the state to return to")["entries"])
+            self._tree.set(decode(_state_of(task), "the state to return to")["entries"])
             self._held = None
             if self.checkpoints:  # The latest one would lead into the same rounds again.
                 self.checkpoints.timer.expire()

@@ -11,11 +11,11 @@ import numpy as np
 
 from .. import _lineage
 from .._elastic._checkpointing import STORED
-from .._elastic._settings import StateDict
+from .._elastic._settings import StateDict, stated_seed
 from .._safetensors import METADATA, header_bytes, header_fields
 from .._store_format import format_of
 from ..errors import InputError
-from ._tree import PYTHON_NUMBERS, Entries, checksum
+from ._tree import PYTHON_VALUES, Entries, checksum
 
 _RUN, _NUMBERS, _CHECKSUM = "gradwire.run", "gradwire.numbers", "gradwire.crc32"
 _DTYPES = {"BOOL": np.dtype(bool)} | {
@@ -37,7 +37,7 @@ def _checksum(arrays: Entries, metadata: dict[str, str]) -> str:
 def pieces_of(state: StateDict) -> list[Any]:
     """Returns the file as buffers. Apart from its "entries", the state has only what Python can write as a literal."""
     entries: Entries = state["entries"]
-    arrays = {name: np.asarray(entry) for name, entry in entries.items() if type(entry) not in PYTHON_NUMBERS}
+    arrays = {name: np.asarray(entry) for name, entry in entries.items() if type(entry) not in PYTHON_VALUES}
     metadata = {
         _RUN: repr({key: value for key, value in state.items() if key != "entries"}),
         _NUMBERS: json.dumps({name: entry for name, entry in entries.items() if name not in arrays}),
@@ -76,7 +76,7 @@ def decode(content: bytes, name: str) -> StateDict:
 
 
 class ArrayForm:
-    number, export_suffix, has_copies = 1, STORED, False
+    number, export_suffix, has_copies = 2, STORED, False
 
     def read(self, path: Path) -> Any:
         try:
@@ -85,7 +85,8 @@ class ArrayForm:
             raise InputError(f"cannot read {path}: {error.strerror}") from None
 
     def upgrade(self, state: Any, path: Path) -> StateDict:
-        format_of(state, self.number, path)
+        if format_of(state, self.number, path) == 1:
+            return {**state, "seed": stated_seed(state["description"]), "verdicts": {}}
         return dict(state)
 
     def write(self, state: StateDict, file: BinaryIO) -> None:

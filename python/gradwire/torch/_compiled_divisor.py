@@ -58,8 +58,8 @@ def _evaluate(node: Any, values: dict[fx.Node, Any]) -> Any:
 
 
 @torch.no_grad()
-def compiled_divisors(node: Any) -> list[Tensor | None]:
-    """Returns one for each term, with None for any other term. The list is empty if the loss shows no such tensor."""
+def compiled_divisors(node: Any) -> list[Tensor]:
+    """The list is empty if the loss shows no such tensor."""
     node_type: type = type(node)
     inputs, terms = _read(node_type)
     if not terms:
@@ -67,4 +67,4 @@ def compiled_divisors(node: Any) -> list[Tensor | None]:
     values = dict(zip(inputs, saved_for_compiled_backward(node), strict=False))
     found = [_evaluate(term, values) if isinstance(term, fx.Node) else None for term in terms]
     # The backward pass may reuse the memory of what it has saved.
-    return [each.clone() if isinstance(each, Tensor) and each.dim() == 0 else None for each in found]
+    return [each.clone() for each in found if isinstance(each, Tensor) and each.dim() == 0]

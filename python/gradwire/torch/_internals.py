@@ -196,27 +196,11 @@ def shape_made_by(node: Any, number: int) -> tuple[int, ...]:
     return (-1,) if metadata.is_nested_tensor else tuple(metadata.shape)
 
 
-def is_rounded_coarsely(node: Any) -> bool:
-    """Whether a result of its forward function has under 32 bits, or is on a device, which may compute in TF32."""
-    results = _attribute("testing a loss", node, "_input_metadata")
-    return any(each.dtype.itemsize < 4 or each.device.type != "cpu" for each in results if each.shape)
-
-
-def remove_function_mode(mode: Any) -> None:
-    """Takes it off this thread's stack, even if the script has entered other modes since."""
-    stack, pop, push = (_need("reading a loss", f"torch.overrides:{name}")
-                        for name in ("_get_current_function_mode_stack", "_pop_mode", "_push_mode"))
-    later = []
-    while mode in stack():
-        later.append(pop())
-    for each in reversed(later[:-1]):
-        push(each)
-
-
-def uses_compiler() -> bool:
-    """Whether this process has given anything to torch.compile."""
-    backends = getattr(sys.modules.get("torch._dynamo.eval_frame"), "cached_backends", {})
-    return any(map(callable, backends.values()))
+def epsilon_of(node: Any) -> float:
+    """That of the coarsest result of its forward function. A device may compute in TF32, which is like float16."""
+    results = [each for each in _attribute("testing a loss", node, "_input_metadata") if each.shape]
+    types = {each.dtype for each in results} | {torch.float16 for each in results if each.device.type != "cpu"}
+    return max((torch.finfo(each).eps for each in types if each.is_floating_point), default=0)
 
 
 def compiled_backward(node_type: type) -> Any:

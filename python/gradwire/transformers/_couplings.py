@@ -36,6 +36,4 @@ class CouplingCalls(TorchFunctionMode):
         is_weighted_mean = options.get("weight") is not None and options.get("reduction") == "mean"
         if is_weighted_mean and function in (functional.cross_entropy, functional.nll_loss):
             self.found = "a mean with class weights"
-        elif function is functional.batch_norm and options.get("training"):
-            self.found = "batch norm"
         return function(*args, **options)

@@ -10,9 +10,8 @@ import torch
 from torch import nn
 from torch.amp.grad_scaler import GradScaler
 
-from ..torch._trial import silence
+from ..torch._trial import LOSS_SCALE, silence
 
-_LOSS_SCALE = 128.0  # the usual first scale of fp16 is meant to overflow
 _COPIED_DEPTH = 3
 
 
@@ -66,7 +65,6 @@ def isolated(trainer: Any) -> Iterator[None]:
             silence(vars(module).get("config"), undo)
         if scaler := trainer.accelerator.scaler:
             undo.callback(setattr, trainer.accelerator, "scaler", scaler)
-            trainer.accelerator.scaler = GradScaler(trainer.args.device.type, init_scale=_LOSS_SCALE)
-        undo.enter_context(torch.compiler.set_stance("force_eager"))
+            trainer.accelerator.scaler = GradScaler(trainer.args.device.type, init_scale=LOSS_SCALE)
         undo.callback(models.zero_grad)
         yield

@@ -14,6 +14,7 @@ import sys
 from typing import NamedTuple
 
 import torch
+from gradwire import InputError
 from gradwire.torch import Elastic, Stopped
 from interface import members
 from safetensors.torch import load_file
@@ -32,6 +33,7 @@ class Variant(NamedTuple):
     is_bare: bool = False  # without batch norm, a frozen layer, a scheduler and a scaler
     has_costs: bool = False
     loss: dict | None = None  # options of the loss with which it is no mean over the samples
+    gives_counts: bool = False
 
 
 # An epoch has batches of 16, 16 and 12 samples.
@@ -71,7 +73,12 @@ def train(variant, directory, stop=None, join=None):
     data = TensorDataset(values(20, SAMPLES, 4), torch.arange(SAMPLES) % 3, torch.arange(SAMPLES))
     costs = {"costs": 1 + torch.arange(SAMPLES) % 7} if variant.has_costs else {}
     samples, steps = [], []
-    with contextlib.suppress(Stopped), Elastic(model, optimizer, **extras, **variant.options, checkpoint=directory,
+    # The releases began with the seed 0 by default. A run that is resumed must keep it without being told.
+    is_resumed = any(directory.rglob("step-*"))
+    options = variant.options if is_resumed else {"seed": 0, **variant.options}
+    # Likewise, they divided a batch for batch norm into parts of any size.
+    gives_counts = variant.gives_counts or not (is_resumed or variant.is_bare)
+    with contextlib.suppress(Stopped), Elastic(model, optimizer, **extras, **options, checkpoint=directory,
                                                progress=False, join=join) as run:
         for epochs in variant.passes:
             samples.append([])
@@ -80,8 +87,11 @@ def train(variant, directory, stop=None, join=None):
                 loss = nn.functional.cross_entropy(model(x + torch.rand(x.shape) / 8), y, **variant.loss or {})
                 steps.append(run.steps)
                 (extras["scaler"].scale(loss) if extras else loss).backward()
-                run.step(loss)
-                samples[-1].append(",".join(map(str, numbers.tolist())))
+                run.step(loss, count=len(x) if gives_counts else None)
+                text = ",".join(map(str, numbers.tolist()))
+                if len(set(steps)) == 1 and text in samples[-1][:1]:  # It is repeated after the trial of the loss.
+                    samples[-1].clear()
+                samples[-1].append(text)
                 if run.steps == stop:
                     signal.raise_signal(signal.SIGTERM)
     if variant.loss:  # Elastic may try it on further micro-batches, which a release is free to choose.
@@ -105,7 +115,7 @@ def pickled_state(variant, path):
 
 
 def final_state(variant, directory):
-    files = [path for path in directory.rglob("*") if path.is_file()]
+    files = [path for path in directory.rglob("*") if path.is_file() and path.name != "adds-sums"]
     assert [path.name for path in files] == ["final.pt"], f"{files} are left after the run"
     return pickled_state(variant, files[0])
 
@@ -126,9 +136,34 @@ def check_new_checkpoint(name):
                  checkpoint_state(variant, SAVED / "stopped" / name))
 
 
+def refusal(variant, directory):
+    try:
+        train(variant, directory)
+    except InputError as error:
+        return str(error)
+    return ""
+
+
+def check_sum_needs_a_choice(variant, directory):
+    """Its checkpoint does not show whether the release added or averaged the sums. This chooses to add them."""
+    before = {path: path.read_bytes() for path in directory.iterdir()}
+    (message,) = forked((refusal, variant, directory))
+    assert all(each in message for each in (str(directory), "adds-sums", "averages-sums")), message
+    assert {path: path.read_bytes() for path in directory.iterdir()} == before, "the refusal has changed the checkpoint"
+
+    # With counts it goes on, and a later checkpoint still knows that the choice is open.
+    averaged = scratch(directory)
+    forked((train, variant._replace(gives_counts=True), averaged, variant.stop + 1))
+    assert (averaged / f"step-{variant.stop + 1}.safetensors").exists(), list(averaged.iterdir())
+    assert "adds-sums" in forked((refusal, variant, averaged))[0]
+    (directory / "adds-sums").touch()
+
+
 def finished(name, source, count=1, join=None):
     """Trains to the end in a copy of `source`, and compares the state with the release's."""
     variant, directory = VARIANTS[name], scratch(source)
+    if name == "summed" and source.parent.name == "stopped":
+        check_sum_needs_a_choice(variant, directory)
     seen = forked(*[(train, variant, directory, None, join)] * count)
     assert_close(f"{name} from {source}", final_state(variant, directory),
                  final_state(variant, SAVED / "finished" / name))

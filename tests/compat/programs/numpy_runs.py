@@ -59,6 +59,8 @@ def train(name, directory, stop=None):
 
     has_own_step, steps = name == "own_step", []
     options = {"state": state, "checkpoint": directory, "progress": False, **VARIANTS[name]}
+    # The release began with the seed 0 by default. A run that is resumed must keep it without being told.
+    options = options if any(pathlib.Path(directory).rglob("step-*")) else {"seed": 0, **options}
     sizes = {"batch": BATCH} if has_own_step else {"batch": BATCH, "micro_batch": MICRO_BATCH}
     with (
         contextlib.suppress(gradwire.Stopped),

@@ -15,6 +15,7 @@ import sys
 
 import torch
 from gradwire.torch import Split, Stopped
+from gradwire.torch.split import _run
 from interface import members, signature
 from peft import LoraConfig, get_peft_model
 from safetensors.torch import load_file
@@ -25,6 +26,7 @@ from torch_runs import ADAM, RELEASE, assert_close, forked, initialized, scratch
 from transformers import GPT2Config, GPT2LMHeadModel
 
 SAVED = RELEASE / "split"
+_run.NORMALIZED_SAMPLES_MIN = 2  # The releases' results are with batch norm on micro-batches of 3.
 SAMPLES, VOCABULARY, STOP = 22, 16, 4  # an epoch has batches of 8, 8 and 6 samples
 
 

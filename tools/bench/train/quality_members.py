@@ -59,7 +59,9 @@ def last_fitness(log: Path) -> records.Record:
 
 def lift_gradient_limits() -> None:
     """Lasts until this member's process ends."""
-    mock.patch("gradwire.torch.elastic._rounds._gradient_window.GradientWindow.find_objection", return_value=None).start()
+    mock.patch(
+        "gradwire.torch.elastic._rounds._gradient_window.GradientWindow.find_objection", return_value=None
+    ).start()
     mock.patch("gradwire.torch.elastic._rounds._own_step._REACH_MAX", math.inf).start()
 
 

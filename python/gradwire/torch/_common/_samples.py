@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Turns the library's sample numbers into collated micro-batches."""
 import copy
+import functools
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -23,10 +24,10 @@ def has_batch_norm(model: nn.Module) -> bool:
     return any(isinstance(module, _BATCH_NORMS) for module in model.modules())
 
 
-def collate_spans(items: list[Any], collate: Collate | None, spans: Sequence[list[int]]) -> list[Any]:
-    """Each span has indices of the items. The function may change what it gets."""
-    chosen = ([items[index] for index in span] for span in spans)
-    return [collate(list(map(copy.deepcopy, each))) if collate else default_collate(each) for each in chosen]
+def collate_rows(items: Sequence[Any], collate: Collate | None, rows: list[int]) -> Any:
+    """The function, and the script, may change what they get."""
+    chosen = [items[row] for row in rows]
+    return collate(list(map(copy.deepcopy, chosen))) if collate else default_collate(chosen)
 
 
 def _spread(length: int, count: int) -> list[int]:
@@ -71,11 +72,11 @@ class Samples(Order):
     def fetch(self, numbers: list[int]) -> Any:
         return self.load(self.indices(numbers))
 
-    def load_spans(self, indices: list[int], spans: Sequence[list[int]]) -> list[Any]:
-        """Returns a batch for each span. A sample is read only once, so that all have the same augmentation."""
+    def pool(self, indices: list[int]) -> Callable[[list[int]], Any]:
+        """Returns what makes a batch of some of them, by their places. Each is read once, and so augmented once."""
         if self._collate or not self._tensors:
-            return collate_spans(self._items(indices), self._collate, spans)
-        return [self.load([indices[each] for each in span]) for span in spans]
+            return functools.partial(collate_rows, self._items(indices), self._collate)
+        return lambda rows: self.load([indices[row] for row in rows])
 
     def load(self, indices: list[int]) -> Any:
         if self._collate or not self._tensors:

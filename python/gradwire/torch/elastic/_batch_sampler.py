@@ -185,9 +185,9 @@ class Drawn:
         return indices
 
     def indices(self, positions: Sequence[int], per_step: int, least: int) -> list[Any]:
-        """Of the micro-batch at the one position. It has `least` samples or more, if its batch has, or none.
-
-        The first position of a step is never empty."""
+        """A position has `least` samples or more, if its batch has, or none. The first of a step is never empty."""
+        if len(positions) > 1:  # The batch stays whole.
+            return [index for position in positions for index in self.indices([position], per_step, least)]
         if len(self._cuts) > 1:
             return list(self._keys[self._cuts[positions[0]]:self._cuts[positions[0] + 1]])
         step, position = divmod(positions[0], per_step)

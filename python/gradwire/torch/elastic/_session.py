@@ -1,12 +1,14 @@
 # SPDX-License-Identifier: MIT
 """One process's part in a run: carries out the library's tasks on a PyTorch model."""
 import contextlib
+import json
 import math
 import time
 from typing import Any
 
 import torch
 
+from ..._elastic._checkpointing import MAY_AVERAGE_SUMS
 from ..._elastic._checkpoints import Checkpoints
 from ..._elastic._console import Progress
 from ..._elastic._launch import Placement
@@ -29,6 +31,7 @@ class Session(BaseSession[Held]):
                  signals: Signals) -> None:
         super().__init__(placement, checkpoints, progress, signals)
         self.replica, self._holder = replica, Holder(placement.address is not None)
+        self.may_average_sums = False
 
     # ---------- bulletins ----------
 
@@ -107,6 +110,9 @@ class Session(BaseSession[Held]):
 
     # ---------- joining and leaving ----------
 
+    def _on_seed(self) -> None:
+        self.replica.seed = self.seed
+
     def _progress_in(self, checkpoint: StateDict) -> bytes:
         return bytes(loaded(checkpoint["progress"]).tolist())
 
@@ -145,7 +151,8 @@ class Session(BaseSession[Held]):
     def _capture(self, *, parameters: bool = True, agreed: dict[int, Any] | None = None) -> StateDict:
         """At a barrier a peer may have run the code after the loop already, so the state must include that."""
         held = None if self.loops.waits_before else self._held
-        return {**self.loops.capture(), **self._capture_changes(),
+        return {**self.loops.capture(), **self._capture_changes(), MAY_AVERAGE_SUMS: self.may_average_sums,
+                "verdicts": json.dumps(self.verdicts),
                 **self.replica.state.capture(parameters=parameters, agreed=agreed, held=held)}
 
     def _hold(self) -> Held:
@@ -157,6 +164,8 @@ class Session(BaseSession[Held]):
         self.replica.restore(state, origin)
         self.replica.main_changes.restore(state, steps)
         self.loops.restore(state, origin)
+        self.may_average_sums = state[MAY_AVERAGE_SUMS]
+        self.verdicts |= json.loads(state["verdicts"])
         self._held = None
 
     def _read_weights(self, address: int) -> None:

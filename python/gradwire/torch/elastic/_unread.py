@@ -13,8 +13,8 @@ from typing import NamedTuple
 import torch
 from torch import Tensor
 
-from .._divisor import Divisor
 from .._staging import has_streams
+from .._weighting import Divisor
 
 Read = Callable[[], tuple[float | None, Divisor]]  # returns a micro-batch's loss and divisor, and may wait for them
 

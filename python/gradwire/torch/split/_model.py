@@ -93,7 +93,8 @@ class Model:
     takes_tokens = False  # whether inputs are (samples, tokens), and activations (samples, tokens, width)
     arrangement: Arrangement | None = None  # if it has one, a step is divided by its tokens instead of its samples
     kernels: Kernels | None = None
-    own_loss: Loss | None = None  # one that the script has written, so that it may depend on the batch in any way
+    loss: Loss | None = None  # of an nn.Sequential
+    own_loss: Loss | None = None  # the same if the script has written it, so that it may depend on the batch in any way
 
     def __init__(self, weights: Weights, layers: dict[str, nn.Module], source: Source | None,
                  arithmetic: Arithmetic | None = None) -> None:
@@ -166,9 +167,9 @@ class Model:
 
 
 class _WithLoss(nn.Module):
-    def __init__(self, layer: nn.Module, loss: Loss) -> None:
+    def __init__(self, layer: nn.Module, loss: Loss, *, is_own: bool) -> None:
         super().__init__()
-        self.layer, self.loss, self._criterion = layer, loss, Criterion(loss)
+        self.layer, self.loss, self._criterion = layer, loss, Criterion(loss, is_own=is_own)
 
     def forward(self, x: Any, targets: Tensor, tally: Tally | None) -> Any:
         outputs = self.layer(x)
@@ -194,7 +195,8 @@ def sequential(module: nn.Module, loss: Loss, source: Source | None, device: tor
         replace_tensors(module, {id(value): value.to("meta") for value in persistent.values()
                                  if torch.is_tensor(value)})
     last = list(layers)[-1]
-    layers[last] = _WithLoss(layers[last], loss)
+    is_own = getattr(loss, "__module__", None) not in _PYTORCH_LOSSES
+    layers[last] = _WithLoss(layers[last], loss, is_own=is_own)
     model = Model(Weights(module, source.catalog if source else None, device), layers, source)
-    model.own_loss = None if getattr(loss, "__module__", None) in _PYTORCH_LOSSES else loss
+    model.loss, model.own_loss = loss, loss if is_own else None
     return model

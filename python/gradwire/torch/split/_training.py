@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: MIT
 """This rank's part of the model in each view: plans, loads or goes back, and takes the steps."""
-import contextlib
 import functools
 import gc
 import math
@@ -36,6 +35,7 @@ from ._plan import Plan, Stage
 from ._profile import has_samples_first
 from ._rows import Rows
 from ._survey import NoFitError, Workload
+from ._migration import averaged_sums_error
 from ._whole_loss import Loss, WholeLoss
 
 _PASS_MIN, _PASS_PER_RANK = 32, 8  # micro-batches of one pass through the pipeline, which keeps a message for each
@@ -117,17 +117,10 @@ class Training:
         self._pass_len = 0
         self._part: Part | None = None
         self._pipeline: Pipeline | None = None
-        self._joinable_loss: Loss | None = None  # the script's own, if it can get the outputs of several micro-batches
+        self._joinable_loss: Loss | None = None  # if it can get the outputs of several micro-batches
         self._begun = self._computed = 0  # steps whose gradient is partly, or wholly, in the tensors
 
     # ---------- a new view ----------
-
-    def _can_join(self, count: int) -> bool:
-        """Another axis may have the size of a micro-batch by chance, so this looks at two sizes."""
-        with contextlib.suppress(Exception):  # Samples of different shapes need not fit in one batch.
-            batches = (self.work.samples.fetch(list(range(size))) for size in (max(count, 2), 3 if count <= 2 else 2))
-            return all(has_samples_first(self._model, self._model.unpack(batch)) for batch in batches)
-        return False
 
     def _compare(self, are_admitted: list[bool]) -> None:
         group, work, model = self._group, self.work, self._model
@@ -152,7 +145,8 @@ class Training:
                     self._placement.profile(as_costly_row(largest, model.arrangement.width))
                 else:
                     self._placement.profile(largest)
-                self._joinable_loss = model.own_loss if model.own_loss and self._can_join(count) else None
+                can_join = not model.own_loss or has_samples_first(model, work.samples, count)
+                self._joinable_loss = model.loss if can_join else None
         if model.arrangement:  # all ranks must be able to compute it, within the memory that each has planned for
             row_tokens = min(group.gather(model.arrangement.row_tokens))
             tokens_max = min(group.gather(self._placement.traces[0].inputs.numel()))
@@ -367,9 +361,12 @@ class Training:
         self._begun = number
         tensors = self.tensors() if self._joinable_loss else {}
         buffers = {name: tensor.clone() for name, tensor in tensors.items() if not isinstance(tensor, nn.Parameter)}
+        parts = work.loop.micro_batch.parts(work.loop.numbers(self.steps))
         with torch.enable_grad():
-            outcome, tally = self.run(work.samples, work.loop.micro_batch.parts(work.loop.numbers(self.steps)),
-                                      work.codec, f"a sample of step {number}", whole=whole)
+            outcome, tally = self.run(work.samples, parts, work.codec, f"a sample of step {number}", whole=whole)
+        adds_sums = tally.is_sum and len(parts) > 1 and not (tally.whole and tally.whole.value is not None)
+        if adds_sums and self.checkpoints and self.checkpoints.may_average_sums:
+            outcome.error = outcome.error or averaged_sums_error(self.checkpoints.directory)
         norm = self._complete_gradient(outcome)
         own = [outcome.loss, tally.share, norm**2, is_due, is_stopping, self._membership.status().is_halting,
                outcome.error is not None, bool(tally.whole and tally.whole.value is not None and not whole)]

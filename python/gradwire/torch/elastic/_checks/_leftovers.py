@@ -4,7 +4,7 @@ import contextlib
 import itertools
 import threading
 import weakref
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Any, NamedTuple
 
 import torch
@@ -23,30 +23,10 @@ from .._script_state import ScriptState
 from ._spot_checks import CHANGED_GRADIENT, SpotChecks, is_inexact
 from .._weights import Weights, optimized_by
 
-_IGNORED_LABEL = -100
 _WATCHED_MICRO_BATCHES = 8  # later ones are not worth a hook on every parameter, or waiting for a device
 _SAMPLED_MAX = 4096  # elements of a gradient, roughly
 _SAME_WEIGHT = 1e-5  # the relative difference that normalizing again can make
 _CHANCE_TIES = 2  # so many values of a gradient may have the same size, as with two classes
-
-
-def _counted_labels(batch: Any, on_devices: bool) -> set[int]:
-    """Returns the numbers of labels that count in single samples, from the tensors that have ignored labels too.
-
-    A tensor in which none counts is left out, since such a micro-batch gets no weight anyway.
-    """
-    if isinstance(batch, Mapping):
-        batch = list(batch.values())
-    if isinstance(batch, list | tuple):
-        return {count for part in batch for count in _counted_labels(part, on_devices)}
-    if not (isinstance(batch, Tensor) and batch.dtype in (torch.int64, torch.int32) and batch.dim()):
-        return set()
-    if batch.is_nested or batch.is_sparse or not (on_devices or batch.is_cpu) or not (batch == _IGNORED_LABEL).any():
-        return set()
-    is_counted = batch.cpu() != _IGNORED_LABEL
-    if not is_counted.any() or batch.cpu()[is_counted].min() < 0:  # Numbers of any sign are not labels.
-        return set()
-    return set(is_counted.reshape(len(batch), -1).sum(1).tolist())
 
 
 def _identity(gradient: Tensor | None) -> tuple[int, int]:
@@ -96,7 +76,6 @@ class Leftovers:
         self._sampler = Sampler([each for each in weights.parameters if id(each) not in tables])
         self._before_repeat: list[Tensor] = []  # of the weights, in a micro-batch that is not its step's first
         self._may_rescale = False
-        self._label_counts: set[int] = set()  # of this loop's samples
         self._limits: dict[int, float] = {}  # a largest value that many have had, by the id of a parameter with hooks
         # These matrices have hooks of the script. A bias has equal gradients by itself, as under an absolute error.
         self._hooked: list[Tensor] = []
@@ -139,9 +118,9 @@ class Leftovers:
                              "other members' steps, so its epsilon would not hold; train alone")
         for optimizer in self._update.optimizers:
             if getattr(optimizer, "noise_multiplier", 0) and getattr(optimizer, "generator", None) is None:
-                raise InputError("Opacus draws its noise from the global generator, which Elastic seeds predictably, "
-                                 "so the result would not be private; give make_private a noise_generator with a "
-                                 "secret seed, or use PrivacyEngine(secure_mode=True)")
+                raise InputError("Opacus draws its noise from the global generator, which Elastic seeds predictably "
+                                 "from 32 bits, so the result would not be private; give make_private a "
+                                 "noise_generator with a secret seed, or use PrivacyEngine(secure_mode=True)")
 
     def _check_expected_batch(self, samples: int) -> None:
         for optimizer in self._update.optimizers:
@@ -194,7 +173,7 @@ class Leftovers:
         self._own_positions = positions
 
     def end_loop(self) -> None:
-        self._after_backward, self._label_counts, self._before_repeat = {}, set(), []
+        self._after_backward, self._before_repeat = {}, []
         self.is_in_loop, self._own_positions = False, None
         self._gradient_hooks.close()
         self._sampler.release()
@@ -255,7 +234,15 @@ class Leftovers:
         if len(rewritten) == len(measured) > 1 and not any(differences):
             raise InputError(CHANGED_GRADIENT.format(self._weights.name_of(rewritten[0])))
 
-    def _check_weights(self) -> None:
+    def forget_micro_batch(self) -> None:
+        """It will be repeated, and then have the same largest values."""
+        self._limits.clear()
+
+    def watch_weights(self) -> None:
+        """For a body that is not the first of its step. Call `check_weights` at its end."""
+        self._before_repeat = self._sampler.take()
+
+    def check_weights(self) -> None:
         """A constraint changes them in a step's first micro-batch, but in the others only by rounding."""
         earlier, self._before_repeat = self._before_repeat, []
         for before, now in zip(earlier, self._sampler.take(), strict=False):
@@ -264,17 +251,6 @@ class Leftovers:
                 raise InputError("the forward pass or the script changes the weights in each micro-batch, so the "
                                  "result would depend on how a step is divided; make the change under "
                                  "`if run.step():` instead")
-
-    def check_labels(self, batch: Any, share: float) -> None:
-        """For a micro-batch without a count, which has that share of its step and is weighted by its samples."""
-        if share >= 1 or all(parameter.grad is None for parameter in self._weights.parameters):  # It may be skipped.
-            return
-        self._label_counts |= _counted_labels(batch, self._micro_batches <= _WATCHED_MICRO_BATCHES)
-        if len(self._label_counts) > 1:
-            raise InputError(f"the samples differ in their labels of {_IGNORED_LABEL}, and a compiled or custom "
-                             "function hides what the loss is a mean over, so run.step() needs a count= of that: "
-                             f"(labels != {_IGNORED_LABEL}).sum(), the same of labels[:, 1:] if the model shifts them, "
-                             "or len(labels) for a mean over the samples")
 
     def check_micro_batch(self, *, is_sum: bool) -> None:
         """If the gradients are added up, a decay in each would count several times."""
@@ -287,7 +263,7 @@ class Leftovers:
         if problem := self._spot_checks.end_micro_batch(may_decay=not is_sum):
             raise InputError(problem)
         if self._before_repeat:
-            self._check_weights()
+            self.check_weights()
         self._gradient_hooks.close()
         for parameter in self._weights.frozen if self._micro_batches == 1 else ():
             if parameter.grad is not None:

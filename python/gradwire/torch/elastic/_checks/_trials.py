@@ -1,127 +1,124 @@
 # SPDX-License-Identifier: MIT
-"""Puts each doubtful loss through a `Trial`, before any of its gradients is used.
+"""Puts each form of a loop's loss through a `Trial` before any of its gradients is used, and keeps the verdicts.
 
-DESIGN: only the loop's body can compute the loss, so it runs for the trial's batches, and then again for the
-micro-batch that has raised the doubt. The script can notice that, so a loss whose graph leaves no doubt gets no trial.
+DESIGN: only the loop's body can compute the loss, and only its call of `run.step` shows whether it has a count. So the
+first micro-batch without one is dropped, the body runs for the trial's batches, and then that micro-batch is repeated.
 """
 
-import contextlib
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from typing import Any
 
 import torch
 from torch import nn
 
-from ....errors import InputError
-from ..._divisor import Divisor, Divisors, Weighting
-from ..._trial import FEW_SAMPLES, Trial, take_gradient, trial_conditions
+from ...._elastic._randomness import micro_batch_seed
+from ...._elastic._trial import ANNOUNCEMENT, NOT_SHOWN, SAMPLES, Trial, part_sizes
+from ...._terminal import log
+from ..._divisor import Reading
+from ..._trial import LOSS_SCALE, NORMALIZED_SAMPLES_MIN, Conditions, take_gradient
+from ..._weighting import Divisor, Weighting, find_weighting
+from .._migration import check_averaging
 from .._passes import Passes
-from .._replica import Replica
 from .._sampler import Sampler
+from .._session import Session
 
-_TRIED_SAMPLES = 256  # so that a rare class is among them
-_ATTEMPTS_MIN, _ATTEMPTS_MAX = 2, 16
-_TWO_PAIRS = 4  # The standard deviation of one sample is NaN.
-TRIAL_NOTE = (
-    "This happened in a trial of the loss, which also gives the loop's body parts of a micro-batch, or 2 to 4 samples. "
-    "To do without it, compute a mean and give run.step() its count="
-)
-
-
-def refusal(objection: str) -> InputError:
-    return InputError(
-        f"{objection}, so its micro-batches do not add up to the loss of the batch. Leave out micro_batch, or compute "
-        "a mean and give run.step() its count=, by which each micro-batch is then weighted"
-    )
-
-
-def _attempts(trial: Trial, epoch_len: int) -> Iterator[tuple[int, list[int]]]:
-    """Yields the loop's first sample of each, and its samples counted from there."""
-    wanted, cut = min(epoch_len, _TRIED_SAMPLES), trial.spans[1].stop
-    for attempt in range(_ATTEMPTS_MAX):
-        if attempt < _ATTEMPTS_MIN or attempt * trial.samples < wanted or trial.needs_other_samples:
-            yield attempt * trial.samples, list(range(trial.samples))
-    # `x.sum() / max(positives, 1)` looks like a sum until a batch has two positives, so both parts get the same ones.
-    for first in range(0, wanted, cut)[:_ATTEMPTS_MAX]:
-        if trial.may_be_sum:
-            yield first, [*range(cut), *range(trial.samples - cut)]
+_TRIED_MICRO_BATCHES = 4
+_SMALL_FOR_NORM = f"batch norm loses accuracy on micro-batches of under {NORMALIZED_SAMPLES_MIN} samples"
 
 
 class Trials:
-    def __init__(self, model: nn.Module, replica: Replica, sampler: Sampler, passes: Passes) -> None:
-        self._model, self._replica, self._sampler, self._passes = model, replica, sampler, passes
-        self._weightings: dict[frozenset[str], Weighting | None] = {}  # by the doubt
-        self._due: tuple[frozenset[str], int, bool] | None = None  # a doubt, its samples, and whether it is hidden
-        self._body: tuple[Trial, Divisors] | None = None
-        self._conditions = contextlib.ExitStack()
-        self.is_running = False  # It outlasts a loop that an exception ends.
+    def __init__(self, model: nn.Module, session: Session, sampler: Sampler, passes: Passes) -> None:
+        self._model, self._session, self._sampler, self._passes = model, session, sampler, passes
+        self._replica = session.replica
+        self._weighting: Weighting | None = None  # of the present micro-batch
+        self._due: tuple[Reading, int] | None = None  # for that micro-batch, with its samples
+        self._trial: Trial | None = None  # while the script has one of its batches
+        self._readings: list[Reading] = []  # of its bodies
+        self._conditions: Conditions | None = None
+        self.note = ""  # for an error in a trial. It outlasts a loop that the error ends.
 
     @property
     def is_due(self) -> bool:
         return self._due is not None
 
-    def divisor(self, device: torch.device | None = None) -> Divisor:
-        """Returns that of the present micro-batch. Given a device, it may leave the count there."""
-        return self._passes.divisor(self._weightings.get(self._passes.doubt), device)
+    def take_over(self, place: str, samples: int) -> bool:
+        """Call it at the end of a micro-batch that is a part of its step, and has no count. Returns whether it is
+        dropped, for a trial or because the batches must stay whole."""
+        reading, verdict = self._passes.reading, self._session.verdicts.get(place, [])
+        self._weighting = None
+        if not reading.passes and all(each.grad is None for each in self._replica.weights.parameters):
+            return False  # The script skips it.
+        if isinstance(verdict, str):
+            if self._session.member.task.is_rehearsal:  # Its gradient is not used.
+                return False
+        else:
+            known = [Weighting(*each) for each in verdict]
+            self._weighting = next((each for each in known if each.covers(reading)), None)
+            if not self._weighting and known and reading.is_zero():
+                self._weighting = known[-1]
+            if self._weighting:
+                return False
+        self._due = reading, samples
+        self._replica.take_back()
+        return True
 
-    def take_over(self, samples: int) -> bool:
-        """Call it at the end of a micro-batch that is a part of its step. Returns whether a trial must come first."""
-        doubt = self._passes.doubt
-        if doubt and doubt not in self._weightings and (divisor := self.divisor()).may_be_tried:
-            self._due = doubt, samples, divisor.is_hidden
-            self._replica.take_back()
-        return self.is_due
+    def divisor(self, samples: int, device: torch.device | None) -> Divisor:
+        """Returns that of a micro-batch that was not taken over. Given a device, it may leave the count there."""
+        return self._weighting.divisor(self._passes.reading, samples, device) if self._weighting else Divisor()
 
-    def _batches_of(self, trial: Trial, first: int, rows: list[int], step_len: int) -> Iterator[Any]:
-        for index, seed in trial.runs():
-            if index == 0:  # The body may change its batch, and a different seed shows a random collate function.
-                self._replica.generators.seed(seed)
-                batches = self._sampler.fetch_spans(first, [rows[span] for span in trial.spans])
-            if not batches:
-                return
-            self._replica.start_dropped_micro_batch(seed, restores_buffers=True)
-            self._body = trial, Divisors()
-            self._passes.watch(trial.spans[index].stop - trial.spans[index].start, step_len, self._body[1])
-            self._conditions.enter_context(trial_conditions(self._model.modules()))
-            yield batches[index]
+    def _begin_body(self, seed: int, attempt: int, parts: tuple[int, int]) -> Conditions:
+        self._replica.start_dropped_micro_batch(seed, restores_buffers=True)
+        self._replica.leftovers.watch_weights()
+        self._passes.watch(is_in_trial=True)
+        self._conditions = conditions = Conditions(self._model.modules(), attempt, parts)
+        if scaler := self._replica.update.scaler:
+            conditions.replace(scaler, "scale", lambda outputs: outputs * LOSS_SCALE)
+        return conditions
 
-    def _all_batches_of(self, trial: Trial, step_len: int) -> Iterator[Any]:
-        for first, rows in _attempts(trial, self._sampler.epoch_len or _TRIED_SAMPLES):
-            if trial.objection or trial.is_random:
-                return
-            yield from self._batches_of(trial, first, rows, step_len)
+    def _bodies(self, reading: Reading, samples: int) -> Generator[Any, None, Weighting | str]:
+        """Yields the batches. Returns the weighting, or why batches must stay whole."""
+        session, (usual, least) = self._session, self._sampler.part_sizes
+        parts, self._readings = part_sizes(usual), []
+        self._replica.generators.seed(micro_batch_seed(0, session.seed))
+        count, fetch = self._sampler.pool(_TRIED_MICRO_BATCHES * sum(parts))
+        trial = Trial(parts, count)
+        self.note = trial.note
+        for run in trial.runs():
+            conditions = self._begin_body(run.seed, run.attempt, parts)
+            batch, self._trial = fetch(run.rows), trial
+            yield batch
+            # A run that began with an earlier release has always been divided.
+            if conditions.has_batch_norm and least < NORMALIZED_SAMPLES_MIN and not session.may_average_sums:
+                return _SMALL_FOR_NORM
+        return find_weighting(trial, self._readings, reading, samples) or NOT_SHOWN
 
-    def batches(self, step_len: int) -> Iterator[Any]:
-        """Yields those of the trial that is due. Call `end_body` after each."""
+    def batches(self, place: str) -> Iterator[Any]:
+        """Yields those of the trial that is due, unless the verdict is known. Call `end_body` after each."""
         assert self._due
-        (doubt, samples, is_hidden), self._due, self.is_running = self._due, None, True
-        # Samples of unequal cost may not fit in memory in the same numbers.
-        trial = Trial(samples if self._sampler.epoch_len else min(samples, FEW_SAMPLES), is_hidden=is_hidden)
-        yield from self._all_batches_of(trial, step_len)
-        if trial.samples == 2 and len(trial.terms_counts) > 1 and not trial.objection:
-            # The loss may have a term for each class. The mean of those is that of the samples if there are only two.
-            trial = Trial(3, is_hidden=is_hidden)
-            yield from self._all_batches_of(trial, step_len)
-        if trial.samples < _TWO_PAIRS and trial.needs_larger_parts and not trial.objection:
-            trial = Trial(_TWO_PAIRS, is_hidden=is_hidden)
-            yield from self._all_batches_of(trial, step_len)
-        self.is_running = False
-        if trial.objection:
-            raise refusal(trial.objection)
-        self._weightings[doubt] = trial.weighting
-        self._passes.needs_statistics |= trial.weighting == Weighting.NORMALIZED
+        (reading, samples), self._due, session = self._due, None, self._session
+        verdict = session.verdicts.get(place, [])
+        if isinstance(verdict, str):
+            return
+        log(ANNOUNCEMENT)
+        found = yield from self._bodies(reading, samples)
+        self.note, self._readings = "", []
+        if session.may_average_sums and (isinstance(found, str) or found.is_sum):
+            check_averaging(session.checkpoints.directory if session.checkpoints else None)
+            found = Weighting({SAMPLES: 1}, {}, reading.names, sorted(reading.reductions))
+        session.verdicts[place] = found if isinstance(found, str) else [*verdict, found]
 
     def end_body(self) -> bool:
         """Returns False unless the body had a trial's batch."""
-        self._passes.end_body()
-        if not self._body:
+        if not self._trial:
             return False
-        trial, reading = self._body
-        trial.add(take_gradient(self._replica.weights.parameters), reading)
-        self._replica.undo_micro_batch()
+        self._readings.append(self._passes.reading)
+        self._trial.add(self._passes.reading.body(take_gradient(self._replica.weights.parameters)))
         self.close()
+        self._replica.undo_micro_batch()
+        self._replica.leftovers.check_weights()
         return True
 
     def close(self) -> None:
-        self._due = self._body = None
-        self._conditions.close()
+        conditions, self._conditions, self._due, self._trial = self._conditions, None, None, None
+        if conditions:
+            conditions.close()
