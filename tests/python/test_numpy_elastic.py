@@ -310,6 +310,41 @@ class Refusals(Case):
             with self.subTest(train), self.assertRaisesRegex(InputError, r"model\[0\].*pass a function"):
                 train(net)
 
+    def test_a_model_that_never_changes_beside_a_noisy_loss(self):
+        net, generator = Replacing(), np.random.default_rng(0)
+        with self.assertRaisesRegex(InputError, "pass a function"), Elastic(net.weights, **QUIET) as run:
+            for x, y in run.batches((X, Y), batch=BATCH, epochs=EPOCHS):
+                loss, gradient = backpropagate(net.weights, x, y)
+                net.update(gradient)
+                run.step(loss + generator.random())
+
+    def test_a_state_that_could_not_be_restored(self):
+        def train(state, key):
+            net = InPlace()
+            with Elastic(net.model, state=state, **QUIET) as run:
+                for _ in run.batches(X, batch=BATCH):
+                    held[key] = np.ones(2)
+                    run.step()
+
+        held = {"best": None}
+        self.assertRaisesRegex(InputError, "could not be restored", train, lambda: dict(held), "best")
+        self.assertRaisesRegex(InputError, "new key inf", train, held, np.inf)
+
+    def test_each_call_of_a_shared_loop_gets_a_trial(self):
+        def train(micro_batch):
+            def epoch(factor):
+                for x, y in run.batches((X, Y), batch=BATCH, micro_batch=micro_batch):
+                    run.step(None, [factor(x) * each for each in backpropagate(net.weights, x, y)[1]])
+
+            net = InPlace()
+            with Elastic(net.model, net.update, state=net.state, **QUIET) as run:
+                epoch(lambda _: 1)
+                epoch(lambda x: len(x) / BATCH)
+            return net.weights
+
+        for found, expected in zip(train(6), train(None), strict=True):
+            np.testing.assert_allclose(found, expected, atol=1e-5)
+
     def test_lists_that_are_replaced_after_an_epoch(self):
         net = InPlace()
         with self.assertRaisesRegex(InputError, "pass a function"), Elastic(net.model, **QUIET) as run:

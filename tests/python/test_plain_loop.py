@@ -364,7 +364,7 @@ class RareLosses(Case):
             for loss in OBSCURE_LOSSES + COUPLED_LOSSES
             for batch, size in ((6, 1), (6, 4), (12, 5))
         ]
-        self.check(elastic, jobs, must_divide=lambda job: job.loss in OBSCURE_LOSSES[:4])
+        self.check(elastic, jobs, must_divide=lambda job: job.loss in ("weighted by a product", "worst of each sample"))
         self.check(split, jobs[1::3])
 
     @forked
@@ -461,9 +461,10 @@ class WholeLosses(Case):
     def test_large_outputs_are_compared_in_part(self):
         with mock.patch.object(_whole_loss, "_BYTES_MAX", 12 * 40):  # 12 samples
             self.compare(lambda x, y: (x - y[:, 2:]).square().sum() / len(x))
-            self.compare(lambda x, y: (x - y[:, 2:]).square().mean().sqrt(), micro_batch=4)
-            with self.assertRaisesRegex(InputError, "several micro-batches together"):
-                self.compare(functools.partial(loss_of, generate(0)._replace(loss="share of positives")))
+            root = functools.partial(loss_of, generate(0)._replace(loss="root"))
+            self.compare(root, micro_batch=4)
+            # The trial has only one sample then.
+            self.assertRaisesRegex(InputError, "several micro-batches together", self.compare, root)
 
     @forked
     def test_outputs_are_joined_only_along_their_samples(self):

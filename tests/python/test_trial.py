@@ -3,6 +3,7 @@
 
 import contextlib
 import io
+import itertools
 import os
 import signal
 import unittest
@@ -176,6 +177,7 @@ class Bodies(GroupCase):
             "masks and padding": train(masked_tokens, **PADDED),
             "bfloat16": train(in_bfloat16(diffusion)),
             "bfloat16 weights": train(lambda m, x, y: mean(m, x.bfloat16(), y.bfloat16()), network().bfloat16()),
+            "mixed types": train(in_bfloat16(lambda m, x, y: mean(m, x.bfloat16(), y))),
             "a loss scale": train(diffusion, options={"scaler": torch.amp.GradScaler("cpu", 2.0**127)}),
         }.items():
             self.assertNotIn(WHOLE, result.log, name)
@@ -212,7 +214,7 @@ class Bodies(GroupCase):
     @forked
     def test_it_changes_no_random_number_and_leaves_pytorch_as_it_was(self):
         def functions():
-            return torch.randn_like, torch.Tensor.normal_, functional.batch_norm, torch.set_autocast_enabled
+            return torch.randn_like, torch.Tensor.normal_, functional.batch_norm, torch.set_autocast_dtype
 
         before, model = functions(), network(nn.Dropout())
         torch.testing.assert_close(
@@ -241,9 +243,29 @@ class Changes(GroupCase):
     def test_counts_that_part_later_make_the_batches_whole(self):
         loop = {"data": self.with_an_ignored_label(), "shuffle": False}
         result = train(self.two_means, **loop)
-        self.assertIn("changed their proportions", result.log)
+        self.assertIn("differ from those in its trial", result.log)
         self.assertEqual(result.sizes[19:], [8] * 8 + [24] * 6)
         torch.testing.assert_close(result.weights, train(self.two_means, micro_batch=None, **loop).weights)
+
+    @forked
+    def test_a_sample_that_the_trial_lacks_changes_no_weight(self):
+        def normalized(model, x, y):
+            weights = 1 + 9 * (y[:, :1] == 0)
+            return ((model(x) - y).square() * (weights / weights.sum())).sum()
+
+        def by_mean_of_mask(model, x, y):
+            mask = (y != 0).float()
+            return ((model(x) - y).abs() * (mask / mask.mean()).nan_to_num()).mean()
+
+        def by_positives(model, x, y):
+            return (model(x) - y).square().sum() / (y != 0).sum().clamp(min=1)
+
+        targets = Y.clone()
+        targets[59] = 0
+        for loss, micro_batch in itertools.product((normalized, by_mean_of_mask, by_positives), (1, 8)):
+            loop = {"data": TensorDataset(X, targets), "shuffle": False}
+            expected = train(loss, micro_batch=None, **loop)
+            torch.testing.assert_close(train(loss, micro_batch=micro_batch, **loop).weights, expected.weights)
 
     @forked
     def test_a_new_form_of_the_loss_gets_its_own_trial(self):
@@ -259,6 +281,45 @@ class Changes(GroupCase):
             result = with_later(term)
             self.assertEqual((result.log.count("about 20 extra times"), WHOLE in result.log), (2, is_whole))
             torch.testing.assert_close(result.weights, with_later(term, micro_batch=None).weights)
+
+    @forked
+    def test_a_term_that_is_0_in_the_trial_is_not_trusted(self):
+        def with_term(term, weight_at, **loop):
+            model, steps = network(), []
+            nn.init.zeros_(model[-1].weight), nn.init.zeros_(model[-1].bias)
+            return train(
+                lambda model, x, y: mean(model, x, y) + weight_at(len(steps)) * term(model(x), y),
+                model,
+                after_step=steps.append,
+                **loop,
+            ).weights
+
+        for arguments in (
+            (lambda outputs, _: outputs.square().sum(), lambda step: 0.005 * step),
+            (lambda outputs, _: outputs.square().sum(), lambda _: 0.01),
+            (lambda outputs, y: (outputs - y).square().mean().sqrt(), lambda step: 0.1 * step),
+        ):
+            torch.testing.assert_close(with_term(*arguments), with_term(*arguments, micro_batch=None))
+
+    @forked
+    def test_a_different_loss_in_the_same_loop_gets_its_own_trial(self):
+        def in_phases(**loop):
+            def loss(model, x, y):
+                return functional.cross_entropy(model(x), y.argmax(1)) if len(steps) < 4 else simclr(model, x, y)
+
+            steps = []
+            return train(loss, after_step=steps.append, **loop).weights
+
+        torch.testing.assert_close(in_phases(), in_phases(micro_batch=None))
+
+    @forked
+    def test_a_sample_whose_loss_is_0_counts(self):
+        def hinge(model, x, y):
+            return (0.2 - y[:, 0] * model(x)[:, 0]).relu().sum() / len(x)
+
+        for micro_batch in (1, 23):
+            expected = train(hinge, micro_batch=None).weights
+            torch.testing.assert_close(train(hinge, micro_batch=micro_batch).weights, expected)
 
     @forked
     def test_every_source_gives_whole_batches(self):

@@ -4,11 +4,14 @@
 import abc
 import contextlib
 import inspect
+import itertools
 import math
 import os
 import socket
+import traceback
 from collections.abc import Iterator
 from pathlib import Path
+from types import FrameType
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from .._impair import warn_of_fractions
@@ -34,10 +37,9 @@ def _encoded(text: str | None) -> bytes | None:
     return None if text is None else text.encode()
 
 
-def place_of_caller() -> str:
-    """Identifies a loop, and with it a loss. Call it from `batches`."""
-    frame = getattr(getattr(inspect.currentframe(), "f_back", None), "f_back", None)
-    return f"{frame.f_code.co_name}:{frame.f_lineno}" if frame else ""
+def _frames(skipped: int) -> Iterator[FrameType]:
+    """Yields those of the stack, from so many calls above its caller."""
+    return itertools.islice((frame for frame, _ in traceback.walk_stack(inspect.currentframe())), skipped + 1, None)
 
 
 class Times(NamedTuple):
@@ -91,6 +93,7 @@ class BaseElastic(abc.ABC, Generic[_Session]):
         self._progress, self._signals = Progress(progress), Signals()
         self._session: _Session | None = None
         self._cleanup: contextlib.ExitStack | None = None
+        self._outer_frames = 0  # above the function with the block, which depend on how the script was started
         self._loop: object = None  # identifies the running call of batches()
         self._is_after_step = False  # the library has not been asked for a task since the latest step
         self._started: float | None = None  # when the script got the micro-batch that it has not handed in yet
@@ -192,7 +195,7 @@ class BaseElastic(abc.ABC, Generic[_Session]):
     def _begin_block(self) -> contextlib.ExitStack:
         if self._cleanup:
             raise InputError("this Elastic has been used; create a new one")
-        self._cleanup = contextlib.ExitStack()
+        self._cleanup, self._outer_frames = contextlib.ExitStack(), sum(1 for _ in _frames(3))
         return self._cleanup
 
     def _owner(self, placement: Placement) -> str | None:
@@ -318,6 +321,12 @@ class BaseElastic(abc.ABC, Generic[_Session]):
         finally:
             loops.close_epochs(call)
             self._epoch_generators.restore()
+
+    def _place_of_loop(self) -> str:
+        """Identifies a loop, and with it a loss, by the calls that lead from the block to `batches`, its caller."""
+        frames = list(_frames(2))
+        own = frames[: max(len(frames) - self._outer_frames, 1)]
+        return " ".join(f"{frame.f_code.co_name}:{frame.f_lineno}" for frame in own)
 
     def _begin_pass(self, settings: Pass, place: str) -> None:
         session = self._joined()

@@ -64,8 +64,9 @@ class Movement:
     step is then repeated from the same model and state. If its loss keeps moving one way, something else is learning.
     """
 
-    def __init__(self, tree: Tree, layout: Layout, *, is_function: bool) -> None:
-        self._tree, self._is_function, self._needs_each = tree, is_function, not is_function
+    def __init__(self, tree: Tree, layout: Layout, *, is_function: bool, has_update: bool) -> None:
+        """A step of the script's own may change what cannot be undone, so it is repeated only if no array moves."""
+        self._tree, self._is_function, self._needs_each = tree, is_function, has_update and not is_function
         self._names = frozenset(slot.name for slot in layout.slots if slot.stop > slot.start)
         self._unchanged = self._names  # It is empty while no step is watched.
         self._hashes: dict[str, int] | None = None
@@ -107,11 +108,15 @@ class Movement:
         return bool(self._unchanged) and self._steps >= self._doubt_after
 
     def add_repetition(self, loss: float | None) -> None:
-        if loss is None and not self._has_moved and self._steps >= _STEPS_TO_CHANGE:
-            self._refuse(". If that is intended, give run.step() the loss")
         self._losses.append(math.nan if loss is None else loss)
         changes = np.diff(self._losses)
-        if not ((changes < 0).all() or (changes > 0).all()):
+        is_steady = bool((changes < 0).all() or (changes > 0).all())
+        if not self._has_moved and self._steps >= _STEPS_TO_CHANGE:
+            # A model that has never changed passes only if nothing else does, as with a rate of 0.
+            if loss is None or changes.any():
+                self._refuse(", and the script gives no loss" if loss is None else ", although the loss changes")
+            is_steady = len(self._losses) < _REPETITIONS
+        if not is_steady:
             self._losses, self._doubt_after = [], _DOUBT_GROWTH * self._steps
         elif len(self._losses) == _REPETITIONS:
             self._refuse(", although the script is learning")

@@ -15,7 +15,7 @@ from .._elastic._launch import Placement
 from .._elastic._loops import STEPS_MAX
 from .._elastic._member import MERGES, MODES, Kind, OptimizerKind, Pass, Task, Verdict
 from .._elastic._randomness import GlobalGenerators, micro_batch_seed
-from .._elastic._run import BaseElastic, place_of_caller
+from .._elastic._run import BaseElastic
 from .._elastic._settings import as_count, as_number, integer
 from .._elastic._signals import GRACE_S
 from .._elastic._trial import ANNOUNCEMENT, NOT_SHOWN, SUM, WHOLE_NOTE, Body, Run, Trial, part_sizes, sampled
@@ -210,7 +210,7 @@ class Elastic(BaseElastic[Session]):
         opened = Pass(own_data=self._own_data, number=loops.next_pass + 1, **settings)
         if session.is_in_group and loops.is_in_epochs() and not self._own_data:
             opened.planned_steps = min(loops.steps_of_epochs(), STEPS_MAX)
-        place = place_of_caller()
+        place = self._place_of_loop()
         self._begin_pass(opened, place)
         self._loop = loop = _Loop(data, opened, place)
         self._note = WHOLE_NOTE if place in self._whole_loops else ""

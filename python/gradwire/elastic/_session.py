@@ -44,7 +44,7 @@ class Replica:
         self.tree, self.update = Tree(model, state), update
         self.layout = Layout(self.tree)
         self.gradients = Gradients(self.layout)
-        self.movement = Movement(self.tree, self.layout, is_function=is_function(model))
+        self.movement = Movement(self.tree, self.layout, is_function=is_function(model), has_update=update is not None)
         place = "in `update`" if update else "before run.step()"
         self.seal = Seal(self.tree, f"change the model and the state {place}, or between two loops")
         self.trial = UpdateTrial(self.tree, self.layout)

@@ -121,6 +121,19 @@ def _form_of(node: Any) -> Any:
     return [_kind_of(node), {repr(key): _form_of(child) for key, child in children}]
 
 
+def _outermost(form: Any) -> dict[str, Any]:
+    """Returns the kind of each child that is a container, and of the others whether they exist."""
+    children = form[1] if isinstance(form, list) else {"": form}
+    return {key: child[0] if isinstance(child, list) else child is not None for key, child in children.items()}
+
+
+def _is_literal(key: Any) -> bool:
+    try:
+        return bool(ast.literal_eval(repr(key)) == key)
+    except (ValueError, SyntaxError):
+        return False
+
+
 def _check_new_parts(node: Any, name: str, first_form: Any) -> None:
     """A member that starts later must be able to create what the state did not have at first."""
     if (children := _children(node)) is None:
@@ -129,8 +142,8 @@ def _check_new_parts(node: Any, name: str, first_form: Any) -> None:
     if known is None and type(node) not in _PLAIN.values():
         raise InputError(f"{name} is a new {type(node).__name__}; create it before the block, or use a plain container")
     for key, child in children:
-        if repr(key) not in (known or ()) and not all(type(each) in PYTHON_VALUES for _, _, each in walk(key, "")):
-            raise InputError(f"{name} has a new key of the type {type(key).__name__}; expected a string or a number")
+        if repr(key) not in (known or ()) and not _is_literal(key):
+            raise InputError(f"{name} has the new key {key!r}; expected a string or a finite number of Python")
         _check_new_parts(child, f"{name}[{key!r}]", (known or {}).get(repr(key)))
 
 
@@ -251,6 +264,8 @@ class Tree:
             _check_entry(name, entry)
         if (form := json.dumps(_form_of(state))) != self._checked_form:
             _check_new_parts(state, "state", self._first_form)
+            if state is not self.root("state") and _outermost(json.loads(form)) != _outermost(self._first_form):
+                raise InputError(f"the state has gained or lost a part that could not be restored; {_REPLACEABLE}")
             self._checked_form = form
         return {name: entries[name] for name in self._model_names} | of_state | {FORM: form}
 

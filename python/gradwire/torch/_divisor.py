@@ -8,7 +8,8 @@ place among those of that kind, so it is the same for a batch of any size.
 
 import math
 from collections import Counter
-from typing import Any
+from collections.abc import Iterator
+from typing import Any, NamedTuple
 
 import torch
 from torch import Tensor
@@ -26,6 +27,8 @@ NUMBER, TENSOR, ELEMENTS, LABELS, COMPILED = "number", "tensor", "elements", "la
 COMPILED_NODE = "CompiledFunction"
 
 _MEAN = 1  # the value of a loss function's `reduction` in its node
+_OUTLINED_LEVELS = 3
+_WEIGHTINGS = ("Mul", "Where", "NanToNum")  # between a reduction and the values that it weights
 _BETWEEN_LOSSES = ("Stack", "Div")  # Their results may be vectors that lie between a divisor and the loss.
 
 
@@ -54,6 +57,33 @@ def _epsilon(start: Node) -> float:
     return max(map(epsilon_of, nodes))
 
 
+def _weights_of(reduction: Node) -> Iterator[Tensor]:
+    """Yields the tensors without a gradient by which its values were multiplied."""
+    nodes, names = [reduction], ["weight"] * _name(reduction).startswith("BinaryCrossEntropy")
+    for node in nodes:  # The list grows meanwhile.
+        inputs = [each for each, _ in node.next_functions]
+        if _name(node) == "Mul":
+            names = ["self"] * (inputs[0] is None) + ["other"] * (inputs[-1] is None)
+        yield from (each for name in names if isinstance(each := saved_by(node, name), Tensor) and each.dim())
+        nodes += [each for each in inputs if each is not None and _name(each) in _WEIGHTINGS and each not in nodes]
+        names = []
+
+
+def _names_below(start: Node) -> set[str]:
+    level, names = {start}, set[str]()
+    for _ in range(_OUTLINED_LEVELS):
+        level = {each for node in level for each, _ in node.next_functions if each is not None}
+        names.update(map(_name, level))
+    return names
+
+
+class Term(NamedTuple):
+    """A sum of values, times a number, within a loss."""
+
+    values: int
+    scale: float  # It leaves out a factor of 0, which may grow later.
+
+
 class Reading:
     """Of the backward passes of one micro-batch."""
 
@@ -66,19 +96,27 @@ class Reading:
         self._newest: Scalar | None = None
         self._is_objective_known = True
         self.reductions: set[str] = set()  # the names of the nodes that make a number from a tensor
-        self.epsilon = FLOAT32_EPSILON  # It is measured only in a trial.
+        self.outline: set[str] = set()  # the names of the nodes just below those, outside of a trial
+        self.factors: list[float] = []  # Python's numbers by which terms were multiplied
+        self.epsilon = FLOAT32_EPSILON  # This and the next two are found only in a trial.
+        self.terms: list[Term] = []
+        self.are_weights_equal: list[bool] = []  # for each tensor of weights, among its elements
+        self.has_drawn = False  # The trial has replaced random numbers. Its caller sets this.
         self.passes = 0
 
     def _download(self, tensor: Tensor) -> Scalar:
         self._newest = Scalar(tensor)
         return self._newest
 
-    def _propose(self, kind: str, value: float | Tensor) -> None:
+    def _propose(self, kind: str, value: float | Tensor) -> float:
+        """Returns the value in a trial, and otherwise 1."""
         name = f"{kind} {self._kinds[kind]}"
         self._kinds[kind] += 1
         self._divisors.setdefault(name, []).append(self._download(value) if isinstance(value, Tensor) else value)
+        return abs(float(self._divisors[name][-1])) if self._is_in_trial else 1
 
-    def _read_node(self, node: Node, shapes: list[tuple[int, ...]]) -> None:
+    def _read_divisor(self, node: Node, shapes: list[tuple[int, ...]]) -> float:
+        """Returns what `_propose` does, or 1 if the node does not divide."""
         name = _name(node)
         if isinstance(node, BackwardCFunction):
             for divisor in compiled_divisors(node):
@@ -87,24 +125,47 @@ class Reading:
             divisor = saved_by(node, "other")
             if not isinstance(divisor, Tensor) or not divisor.dim():
                 number = _python_number(divisor)
-                self._propose(TENSOR if number is None else NUMBER, divisor if number is None else number)
+                return self._propose(TENSOR, divisor) if number is None else self._propose(NUMBER, number)
         elif name.startswith("NllLoss") and saved_by(node, "reduction") == _MEAN:
-            self._propose(LABELS, saved_by(node, "total_weight"))
+            return self._propose(LABELS, saved_by(node, "total_weight"))
         elif shapes and shapes[0] and (name == "Mean" or saved_by(node, "reduction") == _MEAN):
-            self._propose(ELEMENTS, math.prod(shapes[0]))
+            return self._propose(ELEMENTS, math.prod(shapes[0]))
+        return 1
+
+    def _read_factor(self, node: Node, shapes: list[tuple[int, ...]]) -> float:
+        """Returns the number by which the node multiplies a term, or 1 if that is 0 or not known."""
+        if _name(node) != "Mul" or shapes != [()]:
+            return 1
+        factor = saved_by(node, "self" if node.next_functions[0][0] is None else "other")
+        if (number := _python_number(factor)) is not None:
+            self.factors.append(number)
+        elif self._is_in_trial:
+            number = abs(float(factor))
+        return number or 1
+
+    def _read_reduction(self, node: Node, values: Node, shape: tuple[int, ...], scale: float) -> None:
+        self.reductions.add(_name(node))
+        if not self._is_in_trial:
+            self.outline |= _names_below(node)
+            return
+        self.are_weights_equal += [bool((each == each.flatten()[:1]).all()) for each in _weights_of(node)]
+        is_linear = _name(node) in ("Sum", "Mean", "Div") or saved_by(node, "reduction") is not None
+        if is_linear and _name(values) not in _BETWEEN_LOSSES:
+            self.terms.append(Term(math.prod(shape), scale))
 
     def _read_graph(self, start: Node) -> None:
-        nodes, seen = [start], {start}
+        nodes, scales = [start], {start: 1.0}
         for node in nodes:  # The list grows meanwhile.
             inputs = [(each, shape_made_by(each, number)) for each, number in node.next_functions if each is not None]
             shapes = [shape for _, shape in inputs]
-            self._read_node(node, shapes)
-            if any(shapes) or isinstance(node, BackwardCFunction):
-                self.reductions.add(_name(node))
+            divisor = self._read_divisor(node, shapes)
+            scale = scales[node] * self._read_factor(node, shapes) / divisor if divisor else math.nan
+            if inputs and (any(shapes) or isinstance(node, BackwardCFunction)):
+                self._read_reduction(node, *inputs[0], scale)
             for each, shape in inputs:
-                if each not in seen and (not shape or _name(each) in _BETWEEN_LOSSES):
+                if each not in scales and (not shape or _name(each) in _BETWEEN_LOSSES):
                     nodes.append(each)
-                    seen.add(each)
+                    scales[each] = scale
 
     def add(self, loss: Tensor, *, is_weighted: bool = False) -> None:
         """Call it before the loss's backward pass. It does not wait for a device."""
@@ -131,8 +192,11 @@ class Reading:
         """Whether the loss is, as in place of the mean of nothing."""
         return len(self._losses) == self.passes > 0 and not any(map(float, self._losses))
 
-    def value(self, name: str, device: torch.device | None = None) -> Number:
-        """Given a device, it does not wait, and may return a tensor there. That has the bits that the host finds."""
+    def value(self, name: str, device: torch.device | None = None, *, is_exact: bool = False) -> Number:
+        """Given a device, it does not wait, and may return a tensor there. That has the bits that the host finds.
+
+        Unless it `is_exact`, a script's divisor of at most 1 counts as 0 if the loss is.
+        """
         if self._newest and device is None:
             float(self._newest)  # One wait then brings the earlier values too.
         values = self._divisors[name]
@@ -140,7 +204,7 @@ class Reading:
             numbers = list(map(float, values))
             return sum(dict.fromkeys(numbers) if name.startswith((NUMBER, TENSOR)) else numbers)
         value = abs(values[0].number(device) if isinstance(values[0], Scalar) else values[0])
-        if not (self._may_stand_for_zero(name) and self._losses):
+        if is_exact or not (self._may_stand_for_zero(name) and self._losses):
             return value
         has_items = value > 1
         for loss in self._losses:

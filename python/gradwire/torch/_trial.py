@@ -22,7 +22,7 @@ from .._elastic._trial import ATTEMPTS, Floats, stride_for
 LOSS_SCALE = 128.0  # The usual first scale of float16 is meant to overflow.
 NORMALIZED_SAMPLES_MIN = 16  # Batch norm over 8, 4 and 2 samples cost an MLP 1, 4 and 30 points of accuracy.
 
-_NOISE_SETTING = re.compile(r"drop|jitter|noise|mask_\w+_prob")
+_NOISE_SETTING = re.compile(r"drop|jitter_noise|neftune_noise|mask_\w+_prob")
 _RANDOM_LAYER = re.compile(r"Drop|Stochastic")  # these call their rate `p`
 _GOLDEN_RATIO = (math.sqrt(5) - 1) / 2  # Its multiples spread evenly between 0 and 1.
 
@@ -83,6 +83,7 @@ class Conditions(contextlib.ExitStack):
         super().__init__()
         self._quantile = (attempt + 0.5) / ATTEMPTS
         self._has_single_samples = 1 in parts
+        self.has_drawn = False
         self.has_batch_norm = False  # one that has used the statistics of its input
         self.enter_context(torch.compiler.set_stance("force_eager"))  # It would compile again for the new sizes.
         for module in modules:
@@ -101,17 +102,20 @@ class Conditions(contextlib.ExitStack):
         setattr(owner, name, value)
 
     def _compute_in_float32(self) -> None:
-        """Only on the CPU. A device may lack the memory, or the kernels."""
-        enable: Any = torch.set_autocast_enabled
-        self.callback(enable, "cpu", torch.is_autocast_enabled("cpu"))
-        enable("cpu", False)
-        self.replace(torch, "set_autocast_enabled", lambda first, *rest: first == "cpu" or enable(first, *rest))
+        """Only on the CPU, since a device may lack the memory or kernels. Autocast stays on, for mixed types."""
+        choose = torch.set_autocast_dtype
+        self.callback(choose, "cpu", torch.get_autocast_dtype("cpu"))
+        self.callback(torch.clear_autocast_cache)
+        torch.clear_autocast_cache()
+        choose("cpu", torch.float32)
+        self.replace(torch, "set_autocast_dtype", lambda device, dtype: device == "cpu" or choose(device, dtype))
 
     def _with_equal_values(self, draw: Callable[..., Tensor], value: Callable[..., Any]) -> Callable[..., Tensor]:
         def replacement(*arguments: Any, **options: Any) -> Tensor:
             state, result = torch.get_rng_state(), draw(*arguments, **options)
             if result.numel() == 1 and not self._has_single_samples:  # It may be one of a loop over the samples.
                 return result
+            self.has_drawn = True
             torch.set_rng_state(state)  # so that later numbers do not depend on the size
             # A script may draw until it gets a different number.
             self._quantile = (self._quantile + _GOLDEN_RATIO) % 1

@@ -101,10 +101,12 @@ def _run_trial(function: Loss, outputs: Any, targets: Tensor, trial: Trial, gene
     readings = []
     for run in trial.runs():
         generators.seed(run.seed)
-        with Conditions(function.modules() if isinstance(function, nn.Module) else (), run.attempt, trial.parts):
+        modules = function.modules() if isinstance(function, nn.Module) else ()
+        with Conditions(modules, run.attempt, trial.parts) as conditions:
             loss = function(*map_tensors(functools.partial(_rows, run.rows), [outputs, targets]))
             readings.append(Reading(is_in_trial=True))
             readings[-1].add(loss)
+            readings[-1].has_drawn = conditions.has_drawn
             if loss.requires_grad:
                 loss.backward(inputs=inputs)
         trial.add(readings[-1].body(take_gradient(inputs)))

@@ -87,6 +87,7 @@ class Trials:
             conditions = self._begin_body(run.seed, run.attempt, parts)
             batch, self._trial = fetch(run.rows), trial
             yield batch
+            self._readings[-1].has_drawn = conditions.has_drawn
             # A run that began with an earlier release has always been divided.
             if conditions.has_batch_norm and least < NORMALIZED_SAMPLES_MIN and not session.may_average_sums:
                 return _SMALL_FOR_NORM
@@ -104,7 +105,7 @@ class Trials:
         self.note, self._readings = "", []
         if session.may_average_sums and (isinstance(found, str) or found.is_sum):
             check_averaging(session.checkpoints.directory if session.checkpoints else None)
-            found = Weighting({SAMPLES: 1}, {}, reading.names, sorted(reading.reductions))
+            found = Weighting({SAMPLES: 1}, {}, reading.names, sorted(reading.reductions)).tried_for(reading)
         session.verdicts[place] = found if isinstance(found, str) else [*verdict, found]
 
     def end_body(self) -> bool:
