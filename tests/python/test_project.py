@@ -179,6 +179,13 @@ class CommandTest(ProjectCase):
             host = self.start("host", "run", *LOOPBACK, *words[2:], environment={"HOME": str(self.root)})
             host.expect(0, "found True", f" B  {words[-1]}")
 
+    def test_every_start_orders_a_set_alike(self):
+        self.write({"train.py": "print('order', *set('abcdefghijklmnop'), '.')"})
+        hosts = [self.start("host", "run", *LOOPBACK, "--out", out, "train.py") for out in ("first", "second")]
+        for host in hosts:
+            host.expect(0, "order")
+        self.assertEqual(*(host.log().partition("order ")[2].partition(".")[0] for host in hosts))
+
     def test_a_module_runs_on_both_machines_with_its_files_and_variables(self):
         self.write({"lib/__init__.py": "NAME = 'lib'", "lib/train.py": MODULE, "d/a": "data", ".gitignore": "d"})
         host = self.start("host", "run", *LOOPBACK, "--out", "o", "--env", "SCALE", "--env", "ODD=\x1b=", "--include",

@@ -242,7 +242,8 @@ class Length(GroupCase):
     def test_a_resumed_loop_may_be_older_than_the_argument_steps(self):
         loops, saved = Loops(), {"samples": 5, "batch": 2, "epochs": 1, "data_hash": 1}
         path = Path("checkpoint")
-        loops.restore(upgrade_checkpoint({"format": 1, "step": 1, "passes": [saved]}, path), path)
+        state = {"format": 1, "step": 1, "passes": [saved], "description": "seed: 0"}
+        loops.restore(upgrade_checkpoint(state, path), path)
         loops.check_pass({**saved, "steps": 0}, 1)
         self.assertEqual(planned_steps(loops, []), 0)
 

@@ -2,8 +2,10 @@
 """Split's loss is that of the whole batch, whatever it counts."""
 import functools
 import itertools
+import json
 import math
 import unittest
+from pathlib import Path
 from unittest import mock
 
 from test_split import MASKED, MODELS, ROWS, SGD, WINDOWS, Case, logged, plain_loop, pretrained, train
@@ -136,6 +138,28 @@ class Weighting(Case):
                 torch.cat([constant[:14], WINDOWS[:1]])]
         for rank in self.in_one_group(2, lambda _: list(map(is_refused, data))):
             self.assertEqual(rank.result(), [True, True, False, False])
+
+
+class EarlierFormats(Case):
+    @forked
+    def test_a_summed_loss_resumes_only_by_choice(self):
+        def step():
+            with (
+                self.assertRaises(InterruptedError),
+                Split(small(), loss=nn.NLLLoss(reduction="sum"), checkpoint="saved") as run,
+            ):
+                next(run.train(ROWS, batch=4, micro_batch=2, optimizer=SGD))
+                run.checkpoint()
+                raise InterruptedError
+            return run.steps
+
+        step()
+        (manifest,) = Path("saved").glob("*/manifest.json")
+        manifest.write_text(json.dumps(json.loads(manifest.read_text()) | {"format": 2}))
+        self.assertRaisesRegex(InputError, "adds-sums", step)
+        self.assertTrue(manifest.exists())
+        Path("saved/adds-sums").touch()
+        self.assertEqual(step(), 2)
 
 
 class BatchNorm(Case):

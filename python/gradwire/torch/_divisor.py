@@ -139,7 +139,7 @@ class Reading:
         factor = saved_by(node, "self" if node.next_functions[0][0] is None else "other")
         if (number := _python_number(factor)) is not None:
             self.factors.append(number)
-        elif self._is_in_trial:
+        elif self._is_in_trial and factor.numel() == 1:
             number = abs(float(factor))
         return number or 1
 
