@@ -183,7 +183,7 @@ def printed_ticket(host):
 
 def keep_averaging_sums(work):
     """The script's loss is a sum, which these releases averaged.  The changelog gives this upgrade step."""
-    for checkpoint in list(work.path.rglob("step-*.pt")):
+    for checkpoint in list(work.path.rglob("step-*.*")):
         checkpoint.with_name("averages-sums").touch()
 
 
