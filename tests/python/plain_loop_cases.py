@@ -128,8 +128,7 @@ class Job(NamedTuple):
         return self.change in DOUBTFUL_CHANGES or decays_a_sum or is_unfit or self.length_error != 0
 
     def adds_up(self):
-        """A micro-batch of the quotient may have the count 1, which cannot be told from its minimum."""
-        return self.loss in LOSSES and self.loss != "masked quotient" and not self.may_be_refused()
+        return self.loss in LOSSES and not self.may_be_refused()
 
     def count_of(self, labels, values):
         """What the loss of a micro-batch is divided by, or None to leave that to a trial."""

@@ -110,7 +110,6 @@ class _Sum(NamedTuple):
     sizes: Floats  # of each array. The bodies may cancel each other, but their rounding errors do not.
     objective: float
     objective_size: float
-    total: float  # of the counts
 
 
 class _Noisy(NamedTuple):
@@ -133,7 +132,7 @@ def _weighted_sum(bodies: Sequence[Body], candidate: str) -> _Sum:
             gradient += count * np.concatenate(body.gradient)
             sizes += count * np.array(list(map(_norm, body.gradient)))
             objective, objective_size = objective + count * body.objective, objective_size + abs(count * body.objective)
-    return _Sum(gradient, sizes, objective, objective_size, sum(body.count(candidate) for body in bodies))
+    return _Sum(gradient, sizes, objective, objective_size)
 
 
 def _is_additive(left: Sequence[Body], right: Sequence[Body], candidate: str) -> bool:
@@ -146,8 +145,6 @@ def _error(left: Sequence[Body], right: Sequence[Body], candidate: str) -> float
     first, second = _weighted_sum(left, candidate), _weighted_sum(right, candidate)
     difference = first.gradient - second.gradient
     if not (_is_additive(left, right, candidate) and np.isfinite(difference).all()):
-        return math.inf
-    if not first.total and any(np.nan_to_num(array).any() for body in left for array in body.gradient):
         return math.inf
     ends = np.cumsum(list(map(len, left[0].gradient)))
     errors = np.array(list(map(_norm, np.split(difference, ends[:-1]))))
@@ -287,7 +284,8 @@ class Trial:
         return [name for name in self._additive if name not in constants]
 
     def _remaining(self) -> list[str]:
-        possible = [*self.counts, SAMPLES, SUM]
+        used = [name for name in self.counts if any(body.divisors.get(name) for body in self.bodies)]
+        possible = [*used, SAMPLES, SUM]
         remaining = [each for each in possible if each in self._errors and _fits_in_noise(self._noisy.get(each, ()))]
         return sorted(remaining, key=lambda each: round(self._errors[each], 3))
 
