@@ -31,6 +31,10 @@ gradwire_script_test(NAME python_group_saving LABELS python e2e long TIMEOUT 400
   COMMAND ${with_package} python3 tests/python/test_group_ranks.py SavingTest)
 gradwire_script_test(NAME python_numpy_elastic LABELS python e2e TIMEOUT 180
   COMMAND ${with_package} python3 tests/python/test_numpy_elastic.py Alone Refusals Stored Members)
+gradwire_script_test(NAME python_same_function LABELS python e2e TIMEOUT 180
+  COMMAND ${with_package} python3 tests/python/test_same_function.py Resuming Results)
+gradwire_script_test(NAME python_same_function_groups LABELS python e2e long TIMEOUT 400
+  COMMAND ${with_package} python3 tests/python/test_same_function.py Joining)
 gradwire_script_test(NAME python_numpy_elastic_groups LABELS python e2e long TIMEOUT 400
   COMMAND ${with_package} python3 tests/python/test_numpy_elastic.py Rounds Endings)
 gradwire_script_test(NAME python_numpy_example LABELS python e2e netns long TIMEOUT 600
@@ -201,7 +205,8 @@ foreach(name finetune_result eval generation shipping)
 endforeach()
 
 foreach(name check ctrl_c_torch elastic_comparison elastic_workers eval_training finetune_overlap
-    neighbours_transformer one_table partitions predicted_files sweep_engines table_files table_logs)
+    neighbours_transformer one_table partitions predicted_files same_function_torch sweep_engines
+    table_files table_logs)
   torch_test(${name} LABELS integration)
 endforeach()
 torch_test(numpy_elastic_libraries FILE test_numpy_elastic.py ARGS Libraries LABELS integration)

@@ -25,6 +25,11 @@ def wait_for(name):
         time.sleep(0.01)
 
 
+def is_check(run):
+    """Before run.step: whether the body runs only so that members can compare its result."""
+    return run._checks.is_running
+
+
 def wait_for_members(count):
     """Waits until so many members have joined the test's only coordinator."""
     deadline = time.monotonic() + LIMIT_S

@@ -15,7 +15,7 @@ import standin
 import torch
 from children import Child, forked
 from ports import free_port
-from elastic_case import GroupCase, wait_for
+from elastic_case import GroupCase, is_check, wait_for
 from gradwire import InputError, MismatchError, NumericError
 from gradwire._native import program
 from gradwire.torch import Elastic
@@ -74,7 +74,7 @@ def train(before=None, data=DATA, model=None, loop=None, **options):
                 loss = model(x.to(weight), y.to(weight.device), ids.to(weight.device))
             scaled = scaler.scale(loss) if scaler else loss
             (before(run, scaled) if before else scaled).backward()
-            seen += ids.tolist()
+            seen += [] if is_check(run) else ids.tolist()
             run.step(loss, count=len(x))
     return {"weights": {name: value.cpu() for name, value in model.state_dict().items()}, "seen": seen,
             "steps": run.steps, "is_main": run.is_main, "lr": scheduler.get_last_lr()}

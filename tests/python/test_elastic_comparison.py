@@ -11,7 +11,7 @@ from pathlib import Path
 
 import torch
 from children import Child
-from elastic_case import GroupCase
+from elastic_case import GroupCase, is_check
 from gradwire._native import program
 from gradwire.torch import Elastic
 from torch import nn
@@ -41,7 +41,7 @@ def train(address, factor_in_rounds):
                 # A body without a gradient lets run.every see a last round, or a short step of the other member.
                 is_dropped = run._session.missed.periods or run._session.has_dry_run
                 if run.steps > 0 and not is_dropped:  # The trial may repeat step 0.
-                    seen += rows.tolist()
+                    seen += [] if is_check(run) else rows.tolist()
                 run.step(loss * (factor_in_rounds if run.mode == "local" else 1))
                 if run.every(PERIOD):
                     state["evaluations"].append(run.steps // PERIOD)

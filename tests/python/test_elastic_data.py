@@ -15,7 +15,7 @@ from unittest import mock
 
 import torch
 from children import Child, forked
-from elastic_case import GroupCase, pause_for_newcomer, wait_for
+from elastic_case import GroupCase, is_check, pause_for_newcomer, wait_for
 from gradwire import InputError, MismatchError
 from gradwire.torch import Elastic
 from gradwire.torch.elastic import _stream
@@ -141,7 +141,7 @@ def elastic(dataset=NUMBERS, loops=1, each=lambda run: None, options=(), **loop)
                 each(run)
                 assert 0 < len(numbers) <= (loop.get("micro_batch") or 1000)
                 backward(model, numbers)
-                steps[-1] += numbers.tolist()
+                steps[-1] += [] if is_check(run) else numbers.tolist()
                 if run.step(count=len(numbers)):
                     steps.append([])
                     state["steps"] += 1

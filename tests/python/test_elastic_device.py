@@ -12,7 +12,7 @@ from unittest import mock
 import standin
 import torch
 from children import Child, forked
-from elastic_case import GroupCase
+from elastic_case import GroupCase, is_check
 from gradwire import Error, InputError, NumericError
 from gradwire.torch import Elastic
 from gradwire.torch.elastic._checks import _leftovers
@@ -421,7 +421,7 @@ class Alone(GroupCase):
             self.assertRaisesRegex(Error, "run out of memory with a part of its work done", train, go_on)
 
     @forked
-    def test_a_step_that_runs_out_of_memory_saves_its_start_unless_the_optimizer_has_begun(self):
+    def test_a_step_that_runs_out_of_memory_saves_its_start(self):
         def run_out(*_):
             raise torch.OutOfMemoryError
 
@@ -437,7 +437,7 @@ class Alone(GroupCase):
                     elif sample == 2:
                         standin.fail_allocation()
                     run.step(count=1)
-            self.assertEqual((directory / "step-1.safetensors").exists(), not is_in_optimizer)
+            self.assertTrue((directory / "step-1.safetensors").exists())
             self.assertEqual("has interrupted a change of the weights" in log.getvalue(), is_in_optimizer)
             self.assertNotIn("the script has changed", log.getvalue())
 
@@ -615,7 +615,7 @@ class Together(GroupCase):
                 while small_updates < 3 * unit and before < 1.9:
                     for batch in run.batches(torch.arange(12), batch=4):
                         for each in model:
-                            each.grad = torch.full_like(each, -is_mover)
+                            each.grad = torch.full_like(each, -(is_mover or is_check(run)))
                         time.sleep(0.005 * len(batch))  # or a larger share would make its member look faster
                         run.step(count=1 if is_mover else 7)
                     narrow, wide = (each[0].item() for each in weights(model))

@@ -51,7 +51,7 @@ class Endings(Case):
         self.assertRaisesRegex(MismatchError, "step 200 of run", self.member(checkpoint="other", loop=loop).result)
         Path("go").touch()
         self.assertEqual(len(own.result()["seen"]), 40 * 43)
-        self.assertEqual(sorted(os.listdir("other")), ["step-200.pt", "step-200.safetensors"])
+        self.assertEqual(sorted(os.listdir("other")), ["micro-batch.json", "step-200.pt", "step-200.safetensors"])
 
     def test_the_coordinator_can_be_told_which_run_to_resume(self):
         self.assertEqual(Child(self, train, signal_at(7, signal.SIGTERM), checkpoint="other").exit_code(), 4)

@@ -178,9 +178,9 @@ class Alone(GroupCase):
                     if run.step() and run.steps == 2:
                         model.weight.data += change
                         raise KeyError
-            return Path("saved").exists()
+            return [path.name for path in Path("saved").glob("*.safetensors")]
 
-        self.assertEqual([evaluate(1), evaluate(0)], [False, True])
+        self.assertEqual([evaluate(1), evaluate(0)], [["step-1.safetensors"], ["step-2.safetensors"]])
 
     @forked
     def test_changes_to_the_optimizer_between_loops_count_once(self):
@@ -324,7 +324,7 @@ class Alone(GroupCase):
             killed = Child(self, elastic, when(step, place, send(signal.SIGKILL)), **options)
             self.assertEqual(killed.exit_code(), -signal.SIGKILL)
             name = "step-10" if place == "after" else "step-12"
-            self.assertEqual(sorted(os.listdir("saved")), [f"{name}.pt", f"{name}.safetensors"])
+            self.assertEqual(sorted(os.listdir("saved")), ["micro-batch.json", f"{name}.pt", f"{name}.safetensors"])
             assert_close(Child(self, elastic, **options).result()[0], Child(self, elastic).result()[0], rtol=0, atol=0)
             os.remove("saved/final.pt")
 

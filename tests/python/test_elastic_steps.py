@@ -13,7 +13,7 @@ from pathlib import Path
 import numpy as np
 import torch
 from children import Child, forked
-from elastic_case import GroupCase
+from elastic_case import GroupCase, is_check
 from gradwire import Error, InputError, MismatchError, NumericError
 from gradwire.torch import Elastic
 from gradwire._elastic._member import Member, Options, Pass
@@ -490,8 +490,9 @@ class Samples(Case):
                     for x, pids in run.batches(Noisy(range(21)), batch=8, micro_batch=2, epochs=3, data_id="noisy",
                                                num_workers=num_workers):
                         model(x).square().mean().backward()
-                        loaders.update(pids.tolist())
-                        seen += x.flatten().tolist()
+                        if not is_check(run):
+                            loaders.update(pids.tolist())
+                            seen += x.flatten().tolist()
                         run.step(count=len(x))
                 self.assertEqual(multiprocessing.active_children(), [])
             self.assertEqual(os.getpid() in loaders, num_workers == 0)
@@ -518,7 +519,7 @@ class Samples(Case):
 
         child = Child(self, member)
         self.assertEqual(child.exit_code(), 4, child.log())
-        self.assertEqual(sorted(os.listdir("saved")), ["step-5.pt", "step-5.safetensors"])
+        self.assertEqual(sorted(os.listdir("saved")), ["micro-batch.json", "step-5.pt", "step-5.safetensors"])
 
     def test_an_error_in_a_worker_ends_the_member(self):
         class Broken(list):

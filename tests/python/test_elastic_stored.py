@@ -337,7 +337,7 @@ class Checkpoints(GroupCase):
         self.assertRaises(KeyError, train, fail_at(3))
         os.rename("saved/step-3.safetensors", "saved/step-2.safetensors")
         self.assertRaises(KeyError, train, fail_at(5))
-        self.assertEqual(sorted(os.listdir("saved")), ["step-5.pt", "step-5.safetensors"])
+        self.assertEqual(sorted(os.listdir("saved")), ["micro-batch.json", "step-5.pt", "step-5.safetensors"])
         Path("saved/step-4.pt").touch()
         assert_close(train(), expected, rtol=0, atol=0)
         self.assertEqual(os.listdir("saved"), ["final.pt"])

@@ -247,7 +247,7 @@ class Alone(Case):
 
         net.update, steps = slow_update, itertools.count()
         self.assertRaises(Stopped, averages_weights, net, checkpoint="saved")
-        self.assertEqual(os.listdir("saved"), ["step-3.safetensors"])
+        self.assertEqual(sorted(os.listdir("saved")), ["micro-batch.json", "step-3.safetensors"])
 
     def test_every_and_stop(self):
         reported = []

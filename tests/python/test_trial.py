@@ -349,13 +349,13 @@ class Changes(GroupCase):
                 signal.raise_signal(signal.SIGTERM)
 
         saved = {"options": {"checkpoint": "saved"}}
-        for loss, sizes in ((masked, [8] * 18), (root, [8] + [24] * 6)):
+        for loss, sizes in ((masked, [8] * 18), (root, [24, 8] + [24] * 6)):
             self.assertRaises(Stopped, train, loss, after_step=stop, **saved)
             resumed = train(loss, **saved)
             self.assertEqual(resumed.sizes, sizes)
             assert_same(resumed, train(loss))
         self.assertRaises(Stopped, train, root, after_step=stop, **saved)
-        self.assertEqual(train(root, count=len, **saved).sizes, [8] * 18)
+        self.assertEqual(train(root, count=len, **saved).sizes, [24] + [8] * 18)
 
 
 class Groups(GroupCase):

@@ -204,6 +204,14 @@ struct gradwire_pass {
 GRADWIRE_API int gradwire_elastic_begin(struct gradwire_elastic *member,
                                         const struct gradwire_pass *pass);
 
+enum { GRADWIRE_ELASTIC_ATTACHMENT_LEN = 128 };
+
+/* Optional, between `begin` and the next task.  If this member takes part in opening the pass, the
+ * others get the bytes as GRADWIRE_TASK_ATTACHMENT before its first step, and so can compare a
+ * result of their own with them.  If several members attach bytes, the lowest rank's count. */
+GRADWIRE_API int gradwire_elastic_attach(struct gradwire_elastic *member,
+                                         const uint8_t bytes[GRADWIRE_ELASTIC_ATTACHMENT_LEN]);
+
 /* For a loss whose micro-batches do not add up.  Until the end of the pass, each step is a single
  * COMPUTE task on every member, whichever calls it.  It cancels a COMPUTE task, as `begin` does.
  * The progress for a checkpoint does not record it. */
@@ -276,6 +284,9 @@ enum gradwire_task_kind {
 #define GRADWIRE_TASK_KEEP    11
 #define GRADWIRE_TASK_RESTORE 12
 
+/* Only if a different member has called gradwire_elastic_attach: `state` has its bytes. */
+#define GRADWIRE_TASK_ATTACHMENT 13
+
 /* Starts zeroed, apart from `size`.  What the library stores in it is valid until the next call. */
 struct gradwire_task {
     size_t size; /* sizeof(struct gradwire_task) */
@@ -327,6 +338,7 @@ struct gradwire_task {
     /* COMPUTE: if the loss is not finite, set `loss` to infinity instead of failing.  The step is
      * then dropped, and the run recovers. */
     uint64_t may_recover;
+    uint64_t may_save; /* COMPUTE: a SAVE task may come before this step is complete */
 };
 
 /*

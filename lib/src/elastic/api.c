@@ -174,6 +174,22 @@ int gradwire_elastic_begin(struct gradwire_elastic *member, const struct gradwir
     return 0;
 }
 
+static_assert((int)GRADWIRE_ELASTIC_ATTACHMENT_LEN == (int)ATTACHMENT_LEN, "it is copied whole");
+
+int gradwire_elastic_attach(struct gradwire_elastic *member,
+                            const uint8_t bytes[GRADWIRE_ELASTIC_ATTACHMENT_LEN])
+{
+    const int err = check(member);
+
+    if (err < 0 || !bytes)
+        return err < 0 ? err : error_set(GRADWIRE_EINVAL, "attach: `bytes` is NULL");
+    if (member->trainer.goal != GOAL_PASS)
+        return error_set(GRADWIRE_EINVAL, "attach: no pass has begun");
+    member->trainer.attachment.is_set = true;
+    memcpy(member->trainer.attachment.bytes, bytes, ATTACHMENT_LEN);
+    return 0;
+}
+
 int gradwire_elastic_keep_whole(struct gradwire_elastic *member)
 {
     const int err = check(member);

@@ -70,6 +70,13 @@ const char *rounds_alarm_text(enum rounds_alarm alarm)
     return texts[alarm];
 }
 
+static void wire_attachment(struct wire_cursor *c, struct pass_attachment *attachment)
+{
+    wire_bool(c, &attachment->is_set);
+    if (attachment->is_set)
+        wire_bytes(c, attachment->bytes, sizeof attachment->bytes);
+}
+
 void wire_contribution(struct wire_cursor *c, struct contribution *contribution)
 {
     bool *const flags[] = {&contribution->is_local,   &contribution->ends_view,
@@ -95,6 +102,10 @@ void wire_contribution(struct wire_cursor *c, struct contribution *contribution)
     wire_f64(c, &contribution->peak);
     wire_bool(c, &contribution->wants_tilt);
     wire_narrow(c, &contribution->alarm, 1);
+    if (contribution->content == CONTENT_SETTINGS)
+        wire_attachment(c, &contribution->attachment);
+    else
+        contribution->attachment.is_set = false;
     wire_check(c, contribution->alarm < ALARMS);
     wire_check(c, contribution->alarm == ALARM_NONE || contribution->content == CONTENT_DELTA);
     wire_check(c, isfinite(contribution->peak) && contribution->peak >= 0);
@@ -115,6 +126,15 @@ const struct contribution *contribution_of(const struct contribution *list, uint
 {
     for (uint32_t i = 0; i < count; i++)
         if (list[i].instance == instance)
+            return &list[i];
+    return NULL;
+}
+
+const struct contribution *contribution_with_attachment(const struct contribution *list,
+                                                        uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (list[i].attachment.is_set)
             return &list[i];
     return NULL;
 }

@@ -47,6 +47,14 @@ enum rounds_alarm { ALARM_NONE, ALARM_LOSS, ALARM_JUMP, ALARM_NOT_FINITE, ALARMS
 /* Returns a clause for the user. */
 const char *rounds_alarm_text(enum rounds_alarm alarm);
 
+enum { ATTACHMENT_LEN = 128 };
+
+/* The caller's bytes for the exchange that opens a pass. */
+struct pass_attachment {
+    bool is_set;
+    uint8_t bytes[ATTACHMENT_LEN];
+};
+
 struct contribution {
     enum exchange_content content;
     uint64_t instance; /* the member's process */
@@ -69,16 +77,21 @@ struct contribution {
     uint32_t unit;               /* samples of its local step, or UNIT_MICRO_BATCH */
     uint64_t own_left, own_size; /* as in own_data.h; an opening has its epoch's samples left */
     struct pass_settings settings;
-    enum rounds_alarm alarm; /* with any, no delta or sample of the exchange counts */
+    enum rounds_alarm alarm;           /* with any, no delta or sample of the exchange counts */
+    struct pass_attachment attachment; /* only with CONTENT_SETTINGS */
 };
 
-enum { CONTRIBUTION_LEN = 137 };
+enum { CONTRIBUTION_LEN_MAX = 138 + ATTACHMENT_LEN };
 
 void wire_contribution(struct wire_cursor *c, struct contribution *contribution);
 
 /* NULL: there is none from this process. */
 const struct contribution *contribution_of(const struct contribution *list, uint32_t count,
                                            uint64_t instance);
+
+/* The first that has an attachment, or NULL. */
+const struct contribution *contribution_with_attachment(const struct contribution *list,
+                                                        uint32_t count);
 
 double contribution_total_weight(const struct contribution *list, uint32_t count);
 bool contribution_any_stops(const struct contribution *list, uint32_t count);

@@ -6,13 +6,13 @@
 enum {
     ENTRY_FIXED_LEN = 34,
     ALIGNMENT = 64,
-    ENTRY_HEAD_MAX = ENTRY_FIXED_LEN + ELASTIC_MEMBERS_MAX * CONTRIBUTION_LEN,
+    ENTRY_HEAD_MAX = ENTRY_FIXED_LEN + ELASTIC_MEMBERS_MAX * CONTRIBUTION_LEN_MAX,
     SNAPSHOT_TAIL_MAX = 32768
 };
 
 static size_t unpadded_len(uint32_t members)
 {
-    return ENTRY_FIXED_LEN + (size_t)members * CONTRIBUTION_LEN;
+    return ENTRY_FIXED_LEN + (size_t)members * CONTRIBUTION_LEN_MAX;
 }
 
 size_t entry_head_len(uint32_t members)
@@ -61,7 +61,7 @@ void entry_write(struct block *block, struct entry *entry)
     struct wire_cursor w = wire_writer(block->bytes, entry_head_len(entry->count));
 
     wire_entry(&w, entry);
-    assert(w.len == unpadded_len(entry->count));
+    assert(w.len <= unpadded_len(entry->count));
     memset(block->bytes + w.len, 0, w.left);
 }
 

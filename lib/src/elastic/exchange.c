@@ -8,7 +8,7 @@
 #include <math.h>
 
 enum {
-    ANNOUNCEMENT_LEN = 10 + CONTRIBUTION_LEN,
+    ANNOUNCEMENT_LEN = 10 + CONTRIBUTION_LEN_MAX,
     DIRECT_FLOATS_MAX = 8192, /* that a member sends in all, to save a small bucket a hop */
     CHUNKS_PER_TURN = 16      /* then the transport gets a turn to send them */
 };

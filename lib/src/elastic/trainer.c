@@ -138,6 +138,7 @@ void trainer_begin(struct trainer *t, const struct pass_settings *settings)
     if (settings->batch != t->settings.batch) /* its samples may be of a different kind too */
         t->timing.fit.tasks_count = 0;
     t->settings = *settings;
+    t->attachment.is_set = false;
     division_close(&t->division);
     t->settings.has_own_data &= !t->is_alone;
     t->own.epoch_len = settings->samples;
@@ -411,6 +412,22 @@ static void count_work(struct trainer *t, const struct contribution *own)
     t->unapplied_compute_ns = 0;
 }
 
+static enum trainer_result give_attachment(struct trainer *t, const struct entry *entry,
+                                           struct gradwire_task *task)
+{
+    const struct contribution *sender = contribution_with_attachment(entry->list, entry->count);
+    const bool has_opened_own_pass = t->goal == GOAL_PASS && t->progress.is_open &&
+                                     t->pass == t->progress.passes &&
+                                     pass_settings_equal(&t->settings, &t->progress.settings);
+
+    if (!sender || sender->instance == t->participant->instance || !has_opened_own_pass)
+        return TRAINER_WORK;
+    t->attachment = sender->attachment;
+    task->state = t->attachment.bytes;
+    task->state_len = sizeof t->attachment.bytes;
+    return task_give(task, GRADWIRE_TASK_ATTACHMENT, NULL);
+}
+
 /* The entry that is in `held` has been recorded. */
 static enum trainer_result apply_total(struct trainer *t, const struct entry *entry, bool settles,
                                        struct gradwire_task *task, uint64_t now_ns)
@@ -421,6 +438,8 @@ static enum trainer_result apply_total(struct trainer *t, const struct entry *en
 
     if (entry->list->content == CONTENT_GRADIENT)
         return sync_apply_entry(t, task, entry, total);
+    if (entry->list->content == CONTENT_SETTINGS && !settles)
+        return give_attachment(t, entry, task);
     if (!has_total || weight == 0)
         return settles ? task_fail_history(t) : TRAINER_WORK;
     return local_merge(t, (struct total){total, entry->codec, (float)(1 / weight)}, settles,
@@ -584,7 +603,8 @@ static enum trainer_result next_in_group(struct trainer *t, struct gradwire_task
         return local_ask_for_samples(t, now_ns);
     struct offer offer = {.contribution = {.content = CONTENT_SETTINGS,
                                            .is_new = !t->has_matched,
-                                           .settings = t->settings}};
+                                           .settings = t->settings,
+                                           .attachment = t->attachment}};
 
     if (t->goal == GOAL_STOP)
         offer.contribution = task_stop_contribution(t, true);
@@ -859,6 +879,7 @@ enum trainer_result trainer_poll(struct trainer *t, struct gradwire_task *task, 
     publish_repeat(t, task);
     recovery_publish(t);
     task->may_recover = recovery_is_armed(t);
+    task->may_save = donor_awaits_request(&t->participant->donor);
     participant_take_change(t->participant); /* the trainer has seen all of it, and caused some */
     return result;
 }

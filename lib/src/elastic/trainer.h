@@ -109,7 +109,9 @@ struct trainer {
     enum { GOAL_JOIN, GOAL_NONE, GOAL_PASS, GOAL_BARRIER, GOAL_STOP, GOAL_FINISH, GOAL_LEAVE } goal;
     uint32_t pass;                 /* the caller's */
     struct pass_settings settings; /* as the members compare them */
-    uint32_t barrier;              /* the number of passes before it */
+    struct pass_attachment
+        attachment;   /* for the opening of that pass; afterwards, the one received */
+    uint32_t barrier; /* the number of passes before it */
     bool has_passed_barrier;
     bool has_matched; /* its settings have been those of a pass of this run */
     bool can_save;

@@ -23,6 +23,7 @@ from ._results import FAILED, RANKS, Results, Verdict, compared
 
 _STEPS, _BATCH, _MICRO_BATCH, _INPUTS, _WIDTH = 16, 32, 8, 32, 256
 _RATE = 0.02
+_MARK = 0.02  # the gradient of a mark, which is too small to count as a different function
 # Unlike Adam, SGD shows an error in a gradient's scale.
 _SGD = functools.partial(torch.optim.SGD, lr=_RATE, momentum=0.5)
 # The largest differences that pass, as a part of the change that training makes to the weights or to the loss.
@@ -132,7 +133,7 @@ class _Comparisons:
         with gradwire_torch.Elastic(model, optimizer, mode=mode, merge="mean", join=address, checkpoint=False,
                                     progress=False) as run:
             for batch in run.batches(self._data, batch=_BATCH, micro_batch=_MICRO_BATCH, shuffle=False):
-                (self._loss(model, batch, autocasts) + marks[self._rank] + gauge.weight).backward()
+                (self._loss(model, batch, autocasts) + _MARK * marks[self._rank] + gauge.weight).backward()
                 run.step()
         if 0 in (moved := marks.tolist()):
             return Verdict(FAILED, f"nothing that process {moved.index(0)} has learned is in process {self._rank}")

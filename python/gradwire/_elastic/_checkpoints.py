@@ -2,7 +2,7 @@
 """A directory with the newest checkpoint of one run. Members may share it.
 
 A checkpoint is step-N.safetensors. A step-N.pt beside it is a copy for scripts that use torch.load, and a run resumes
-from that only if the original is missing.
+from that only if the original is missing. micro-batch.json has a result that the resumed script must reproduce.
 """
 
 import atexit
@@ -10,6 +10,7 @@ import contextlib
 import math
 import os
 import re
+import shutil
 import sys
 import time
 from collections.abc import Callable
@@ -23,11 +24,13 @@ from .._store_format import FORMAT
 from .._terminal import log
 from ..errors import InputError
 from ._checkpointing import PICKLED, STORED, SUFFIXES, Timer, replacing
+from ._results import Reference
 from ._settings import StateDict, first_difference, mismatch
 
 _COST_RATIO = 100  # of the time between checkpoints to the time that one takes
 _ALWAYS_COPIED_BYTES = 16 << 20  # a larger checkpoint gets its .pt copy only when the member leaves
-FINAL = "final"
+_SPARE_COST_RATIO = 200
+FINAL, REFERENCE = "final", "micro-batch.json"
 STEP = re.compile(r"step-(\d+)\.(pt|safetensors)(\.\w+\.partial)?")
 RETIRED = "finished-"  # before the name of a checkpoint whose run another member has saved
 
@@ -96,6 +99,8 @@ class Checkpoints:
         self._form, self._uncompared_lines = form, uncompared_lines
         self._final = self.directory / f"{FINAL}{form.export_suffix}"
         self.timer = Timer(every, _COST_RATIO)
+        self.spare_timer = Timer(0, _SPARE_COST_RATIO)
+        self._spare: tuple[int, BinaryIO] | None = None  # a step, and its checkpoint in memory
         self.resumed: Path | None = None
         self.seed = 0  # of the run, which each file keeps
         self.has_failed = False  # to write a file
@@ -154,6 +159,26 @@ class Checkpoints:
             log(f"the run in {self.directory} has finished, and left {ignored[-1].name}; starting a new one")
         return None
 
+    def load_reference(self) -> Reference | None:
+        """It may be that of a different step."""
+        path = self.directory / REFERENCE
+        try:
+            return Reference.from_text(path.read_bytes())
+        except FileNotFoundError:
+            return None
+        except (OSError, ValueError) as error:
+            reason = error.strerror if isinstance(error, OSError) else "it is damaged"
+            raise InputError(f"cannot read {path}: {reason}; delete it to resume without that check") from None
+
+    def save_reference(self, reference: Reference) -> None:
+        """Does nothing unless it belongs to the newest checkpoint. A failure is logged."""
+        if reference.position.steps in [step for step, _ in self._complete()[-1:]]:
+            self._write_file(REFERENCE, lambda file: file.write(reference.to_text().encode()))
+
+    def _remove_reference(self) -> None:
+        with contextlib.suppress(OSError):
+            (self.directory / REFERENCE).unlink()
+
     def _copies(self) -> list[Path]:
         paths = [path for _, path in self._complete()]
         return [path for path in paths if path.suffix == PICKLED and path.with_suffix(STORED) in paths]
@@ -170,13 +195,18 @@ class Checkpoints:
     def is_needed(self, step: int) -> bool:
         return step > max((saved for saved, _ in self._complete()), default=0)
 
+    def _completed(self, state: StateDict) -> StateDict:
+        lineage = {_lineage.KEY: _lineage.current()} if _lineage.current() else {}
+        return {FORMAT: self._form.number, "seed": self.seed, **lineage, **state, "description": self._description}
+
     def _write(self, name: str, state: StateDict, write: Callable[[StateDict, BinaryIO], object]) -> Path | None:
+        return self._write_file(name, lambda file: write(self._completed(state), file))
+
+    def _write_file(self, name: str, write: Callable[[BinaryIO], object]) -> Path | None:
         path = self.directory / name
-        if _lineage.current():
-            state = {_lineage.KEY: _lineage.current(), **state}
         try:
             with replacing(path) as file:
-                write({FORMAT: self._form.number, "seed": self.seed, **state, "description": self._description}, file)
+                write(file)
         except (OSError, InputError, RuntimeError) as error:  # torch.save reports a full disk as the last
             self.has_failed = True
             log(f"cannot write {path}: {error.__context__ if isinstance(error.__context__, OSError) else error}")
@@ -190,16 +220,43 @@ class Checkpoints:
                 if saved < step and (path.suffix in SUFFIXES or time.time() - path.stat().st_mtime > self._every):
                     path.unlink()
 
-    def save(self, state: StateDict) -> Path | None:
-        """A failure is logged, and leaves the previous checkpoint in place."""
+    def _save(self, step: int, write: Callable[[BinaryIO], object]) -> Path | None:
         for copy in self._copies():  # the new checkpoint may need the space
             with contextlib.suppress(OSError):
                 copy.unlink()
-        path = self._write(f"step-{state['step']}{STORED}", state, self._form.write)
+        if not self._complete():  # The user may have deleted only the checkpoint.
+            self._remove_reference()
+        path = self._write_file(f"step-{step}{STORED}", write)
         if path:
-            self._remove_before(state["step"])
+            self._remove_before(step)
             _lineage.note_checkpoints(self.directory)
         return path
+
+    def save(self, state: StateDict) -> Path | None:
+        """A failure is logged, and leaves the previous checkpoint in place."""
+        return self._save(state["step"], lambda file: self._form.write(self._completed(state), file))
+
+    def keep_spare(self, state: StateDict) -> None:
+        """Keeps a checkpoint in memory, for an error that leaves the weights half changed."""
+        self.drop_spare()
+        with contextlib.suppress(OSError, InputError), contextlib.ExitStack() as undo:  # `save` reports these
+            file = undo.enter_context(os.fdopen(os.memfd_create("checkpoint"), "w+b"))
+            self._form.write(self._completed(state), file)
+            self._spare = state["step"], file
+            undo.pop_all()
+
+    def drop_spare(self) -> None:
+        spare, self._spare = self._spare, None
+        if spare:
+            spare[1].close()
+
+    def save_spare(self) -> Path | None:
+        """Returns None unless it is newer than the checkpoint, and has been written."""
+        if not (self._spare and self.is_needed(self._spare[0])):
+            return None
+        step, spare = self._spare
+        spare.seek(0)
+        return self._save(step, lambda file: shutil.copyfileobj(spare, file))
 
     def copy_newest(self, *, is_leaving: bool) -> None:
         """Writes the .pt copy of the newest checkpoint, unless that would hold up training. A failure is logged."""
@@ -245,6 +302,7 @@ class Checkpoints:
     def finish(self, step: int) -> None:
         """For the member that has saved the result. Leaves nothing to resume from."""
         self._remove_before(math.inf)
+        self._remove_reference()
         self._remove_retired()
         with contextlib.suppress(OSError):
             for partial in self.directory.glob(f"{self._final.name}.*.partial"):  # of a member that died or hung
@@ -260,6 +318,7 @@ class Checkpoints:
         """Once a different member has saved the result, perhaps on a different disk. The next run starts anew."""
         for step, path in self._complete()[-1:]:
             earlier = self._retired()
+            self._remove_reference()
             with contextlib.suppress(OSError):
                 retired = path.rename(path.with_name(RETIRED + path.name))
                 self._remove_before(step)

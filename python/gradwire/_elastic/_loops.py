@@ -116,6 +116,10 @@ class Loops:
         """The arguments of the loop `next_pass` in a loaded state; empty if that had not begun it."""
         return self._passes[self.next_pass] if self.next_pass < self._known else {}
 
+    def differs_from_saved(self) -> bool:
+        """Whether the running loop has other arguments than in a peer's state, which the library will report."""
+        return self.saved_pass() not in ({}, self._own.get(self.next_pass))
+
     def earlier_passes(self) -> list[Settings]:
         """The arguments of the loops before `next_pass`, including those that the script has skipped."""
         return self._own_passes()[:self.next_pass]

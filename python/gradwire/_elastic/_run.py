@@ -19,11 +19,13 @@ from .._keys import KeyFile, own_key_path
 from .._terminal import log
 from ..errors import InputError, Stopped
 from ._checkpointing import RUNS, check_interval, default_directory
+from ._checks import Bodies, Checks
 from ._console import Progress
 from ._launch import Placement
-from ._member import MERGES, MODES, ROLES, Pass, Status
+from ._member import MERGES, MODES, ROLES, Kind, Pass, Status
 from ._options import Options
 from ._randomness import GlobalGenerators, epoch_seed
+from ._references import References
 from ._session import BaseSession
 from ._settings import integer
 from ._signals import Signals
@@ -52,6 +54,7 @@ class Times(NamedTuple):
 
 class BaseElastic(abc.ABC, Generic[_Session]):
     _epoch_generators: GlobalGenerators  # set by a subclass before the first epoch
+    _checks: Checks  # set on joining
 
     def __init__(
         self,
@@ -98,6 +101,7 @@ class BaseElastic(abc.ABC, Generic[_Session]):
         self._is_after_step = False  # the library has not been asked for a task since the latest step
         self._started: float | None = None  # when the script got the micro-batch that it has not handed in yet
         self._must_stop = False  # once that has been handed in
+        self._checks_function = not own_data
         self._whole_loops: set[str] = set()  # the places of those for which this process has asked for whole batches
 
     # ---------- what a subclass provides ----------
@@ -117,6 +121,18 @@ class BaseElastic(abc.ABC, Generic[_Session]):
     @abc.abstractmethod
     def _drop_body(self) -> None:
         """Undoes the unfinished micro-batch."""
+
+    @abc.abstractmethod
+    def _begin_check_body(self, samples: list[int] | None, seed: int) -> Any:
+        """Returns the data of a micro-batch whose gradient will be dropped. None stands for the loop's first."""
+
+    @abc.abstractmethod
+    def _drop_check_body(self) -> None:
+        """Undoes that, and nothing else."""
+
+    @abc.abstractmethod
+    def _advance(self) -> None:
+        """Goes on to the next micro-batch, or to the end of a step of the group, or of the loop."""
 
     @abc.abstractmethod
     def _annotate(self, error: BaseException) -> None:
@@ -180,7 +196,7 @@ class BaseElastic(abc.ABC, Generic[_Session]):
         """
         session, period = self._joined(), integer("steps", steps)
         is_missed = period in session.missed.periods
-        if session.loops.behind and not is_missed:
+        if (session.loops.behind and not is_missed) or self._checks.is_running:
             return False
         if self._loop:
             session.missed.note_call(period, session.status().steps, is_after_step=self._started is None)
@@ -212,6 +228,12 @@ class BaseElastic(abc.ABC, Generic[_Session]):
         )
         return directory / (self._owner(placement) or "")  # the position in a member's data is its own
 
+    def _set_up(self, session: _Session) -> None:
+        """Comes before the session loads a checkpoint."""
+        session.use_seed(self._options.seed)
+        is_needed = bool(session.checkpoints or session.is_in_group)
+        session.references = References(is_used=self._checks_function and is_needed)
+
     def _join_group(self, session: _Session, placement: Placement, cleanup: contextlib.ExitStack) -> None:
         options = self._options
         placement.set_coordinator(options)
@@ -222,7 +244,11 @@ class BaseElastic(abc.ABC, Generic[_Session]):
         placement.start_coordinator(options.key_file)
         session.join(options)
         cleanup.callback(session.close)
+        cleanup.callback(session.drop_spare)
         self._session = session
+        bodies = Bodies(self._begin_check_body, self._drop_check_body, self._confirm_check_body)
+        self._checks = Checks(session, self._signals, bodies)
+        cleanup.callback(delattr, self, "_checks")  # A cycle would keep the model's memory.
 
     def _wait_for_group(self, cleanup: contextlib.ExitStack) -> None:
         """From here on, the end of the block cleans up."""
@@ -286,6 +312,7 @@ class BaseElastic(abc.ABC, Generic[_Session]):
         if not self._must_stop:
             return
         self._must_stop, self._started = False, None
+        self._checks.close()
         self._drop_body()
         session.member.stop()
         session.advance()
@@ -343,6 +370,33 @@ class BaseElastic(abc.ABC, Generic[_Session]):
         self._whole_loops.add(place)
         log(whole_line(reason))
         session.member.keep_whole()
+
+    # ---------- the results of micro-batches ----------
+
+    def _confirm_check_body(self) -> None:
+        self._check_current(self._loop or object())
+        self._stop_if_asked()
+        if self._started is not None:
+            raise InputError("run.step() was not called for the last micro-batch")
+
+    def _is_check_due(self, loop: object) -> bool:
+        """Ask when the script has come to the end of a body."""
+        is_handed_in = self._loop is loop and self._started is None
+        return is_handed_in and self._checks.is_due_for_checkpoint and not self._joined().awaits_check
+
+    def _stop_within_step(self) -> None:
+        """Raises a signal that has waited for this micro-batch. In rounds, it waits for a further one."""
+        if self._signals.is_pending() and not self._joined().has_agreed_weights():
+            self._signals.check()
+
+    def _checks_for_task(self) -> Iterator[Any]:
+        """Then advances, unless the task is a micro-batch, or a LOAD that needs an extra body."""
+        session = self._joined()
+        kind = session.member.task.kind
+        yield from self._checks.for_task()
+        has_stopped = session.member.task.kind != kind
+        if not (has_stopped or kind == Kind.COMPUTE) and (kind != Kind.LOAD or session.end_loading()):
+            self._advance()
 
     def _check_current(self, loop: object) -> None:
         if self._loop is not loop:

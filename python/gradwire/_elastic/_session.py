@@ -7,6 +7,7 @@ import contextlib
 import math
 import time
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any, Generic, TypeVar
 
 from .._finished import resume_advice
@@ -21,10 +22,15 @@ from ._loops import Loops
 from ._member import MODES, ROLES, Kind, Member, Status
 from ._missed import Missed
 from ._options import Options
+from ._references import References
+from ._results import Position as WeightsPosition
+from ._results import Reference, Result
 from ._settings import Origin, StateDict
 from ._signals import Signals
 
 _Held = TypeVar("_Held")
+_REFERENCE = "reference"  # in a state for a peer
+_SPARE_FLOATS_MAX = 1 << 22  # of a model whose checkpoint is also kept in memory
 
 
 class BaseSession(abc.ABC, Generic[_Held]):
@@ -45,6 +51,11 @@ class BaseSession(abc.ABC, Generic[_Held]):
         # Of the run's trials, by the place of each loop in the script. A text says why its batches stay whole.
         self.verdicts: dict[str, Any] = {}
         self.has_dry_run = False  # the task is a step, before which the loop's body is to run
+        self.references = References(is_used=False)
+        self.awaits_check = False  # the task needs `Checks.for_task`
+        self._is_saving = False  # It is a SAVE, which has not been carried out.
+        self._resumed: tuple[StateDict, Origin] | None = None  # alone, the loop's first state, until its check
+        self._keeps_spares = False
         self._checked_updates = 0  # when a checkpoint was last considered
         self._needs_barrier = False
         self._realignments = 0  # that have been explained
@@ -76,6 +87,18 @@ class BaseSession(abc.ABC, Generic[_Held]):
     @abc.abstractmethod
     def _read_weights(self, address: int) -> None:
         """Takes all weights from a whole vector."""
+
+    @abc.abstractmethod
+    def agreed_weights(self) -> contextlib.AbstractContextManager[None]:
+        """Meanwhile the model has the group's weights. In rounds, a member's own are ahead of those."""
+
+    @abc.abstractmethod
+    def undoing(self) -> contextlib.AbstractContextManager[None]:
+        """At its end, undoes what a script may change in a body without a step."""
+
+    @abc.abstractmethod
+    def hash_weights(self) -> int:
+        """Returns the result of a HASH task."""
 
     @abc.abstractmethod
     def _capture_checkpoint(self, agreed: int | None = None, *, is_lasting: bool = False) -> StateDict:
@@ -203,6 +226,12 @@ class BaseSession(abc.ABC, Generic[_Held]):
         self.advance()
         self.use_seed(self.status().seed)
         self._is_seed_final = True
+        status = self.status()
+        if self.references.is_used and status.is_main and status.members > 1 and not self._has_peer_state():
+            self.references.owes_attachment = True
+
+    def _has_peer_state(self) -> bool:
+        return bool(self.loops.behind and not self.loops.behind[1])
 
     def _check_seed(self) -> None:
         """The script may have drawn its samples, and anything else, from the earlier one."""
@@ -217,12 +246,15 @@ class BaseSession(abc.ABC, Generic[_Held]):
             self.use_seed(saved["seed"])
             progress = self._progress_in(saved)
             options.progress, options.progress_len = progress, len(progress)
+            if self.references.is_used:
+                self.references.receive(self.checkpoints.load_reference(), self.checkpoints.resumed)
             log(self.checkpoints.describe_resumption())
         if self._placement.address:
             options.state_hash = self._hash_state()
 
     def join(self, options: Options) -> None:
         options.can_recover = 1
+        self._keeps_spares = options.count <= _SPARE_FLOATS_MAX
         self.member, self.is_open = Member(options, log), True
 
     def close(self) -> None:
@@ -230,6 +262,10 @@ class BaseSession(abc.ABC, Generic[_Held]):
             self.status()
             self.is_open = False
             self.member.close()
+
+    def drop_spare(self) -> None:
+        if self.checkpoints:
+            self.checkpoints.drop_spare()
 
     def finish(self, keeps_result: bool) -> None:
         loops = self.loops
@@ -268,18 +304,27 @@ class BaseSession(abc.ABC, Generic[_Held]):
             elif self.checkpoints and (self.status().is_saved or is_at_home):
                 self.checkpoints.retire()
 
+    def _save_spare(self, reason: str, *, is_wanted: bool = True) -> None:
+        """In place of the present state."""
+        if not self.checkpoints:
+            return
+        if is_wanted and not self.status().is_in_doubt and (path := self.checkpoints.save_spare()):
+            log(f"{reason}, so an earlier step is saved as {path}{resume_advice()}")
+        else:
+            log(f"no checkpoint is written, since {reason}")
+
     def _is_state_sound(self, error: BaseException) -> bool:
         if self._is_torn:
-            if self.checkpoints and isinstance(error, Exception) and not isinstance(error, Error):
-                log("no checkpoint is written, since the error has interrupted a change of the weights")
+            if isinstance(error, Exception) and not isinstance(error, Error):
+                self._save_spare("the error has interrupted a change of the weights")
             return False
         reason = self._changed_part()
         if not reason and self.status().is_in_doubt:
             if self.checkpoints:
                 log("no checkpoint is written, since the latest rounds may have damaged the weights")
             return False
-        if reason and self.checkpoints:
-            log(f"no checkpoint is written, since the script has changed {reason}")
+        if reason:
+            self._save_spare(f"the script has changed {reason}", is_wanted=not isinstance(error, Error))
         is_foreign = isinstance(error, MismatchError) and not self.status().is_refused
         return not (reason or self.has_dry_run or is_foreign or isinstance(error, NumericError))
 
@@ -291,6 +336,7 @@ class BaseSession(abc.ABC, Generic[_Held]):
             if self.checkpoints and self.status().is_saved:
                 self.checkpoints.retire()
             return
+        self.end_saving()
         is_sound, state = self._is_state_sound(error), None
         hands_over = is_sound and isinstance(error, Stopped) and self._placement.address is not None
         if hands_over:
@@ -300,8 +346,8 @@ class BaseSession(abc.ABC, Generic[_Held]):
             state = self._capture_if_new(is_leaving=not hands_over)
         if not hands_over:
             self.close()
-        if self.checkpoints and state and (path := self.checkpoints.save(state)):
-            log(f"saved {path}{resume_advice()}")
+        if state:
+            self._save_last(state)
         if hands_over:
             with contextlib.suppress(Error, Stopped):  # the library's tasks end with one
                 self.advance()
@@ -309,6 +355,83 @@ class BaseSession(abc.ABC, Generic[_Held]):
             self.close()
             self.checkpoints.copy_newest(is_leaving=True)
             note_checkpoints(self.checkpoints.directory)  # A joiner that shares it may have written them all.
+
+    def _save_last(self, state: StateDict) -> None:
+        if path := self._save_checkpoint(state):
+            log(f"saved {path}{resume_advice()}")
+
+    def save_before_leaving(self) -> None:
+        """For the end of a body, when a signal is pending."""
+        with self._signals:
+            if state := self._capture_if_new():
+                self._save_last(state)
+
+    # ---------- the results of micro-batches ----------
+
+    def weights_position(self) -> WeightsPosition:
+        status = self.status()
+        return WeightsPosition(status.run, self.loops.next_pass, status.steps)
+
+    def has_agreed_weights(self) -> bool:
+        return self.is_in_group and MODES[self.status().mode] == "local" and bool(self.member.progress()[1])
+
+    def lacks_reference(self) -> bool:
+        """Whether a checkpoint of this moment needs a further result. After a loop's last step, none can be used."""
+        if not (self.checkpoints and self.references.is_used) or self.loops.behind:
+            return False
+        status = self.status()
+        is_within_loop = status.steps > 0 and status.passes == self.loops.next_pass
+        return is_within_loop and not self.references.at(self.weights_position())
+
+    def keep_result(self, samples: list[int] | None, seed: int, result: Result) -> None:
+        reference = self.references.add(self.weights_position(), samples, seed, result)
+        if self.checkpoints and reference.position.steps > 0:
+            self.checkpoints.save_reference(reference)
+
+    def _capture_reference(self) -> StateDict:
+        """For a SAVE task."""
+        reference = self.references.at(self.weights_position())
+        self.references.owes_attachment |= self.references.is_used and not reference
+        return {_REFERENCE: reference.to_text()} if reference else {}
+
+    def _receive_reference(self, state: StateDict) -> None:
+        """For a LOAD task."""
+        try:
+            self.references.receive(Reference.from_text(state[_REFERENCE]) if _REFERENCE in state else None, None)
+        except ValueError as error:
+            raise InputError(f"cannot take the group's state: {error}") from None
+        self.references.owes_attachment = False
+        self.drop_spare()
+
+    def _needs_check(self) -> bool:
+        """Whether the body must run for the present task of a loop. A LOAD has been carried out already."""
+        kind, references = self.member.task.kind, self.references
+        if not references.is_used:
+            return False
+        if kind == Kind.LOAD:
+            return self.loops.has_arrived() and bool(references.expected_at(self.weights_position()))
+        if kind == Kind.COMPUTE:  # The usual one needs no extra body.
+            expected = references.expected_at(self.weights_position())
+            return bool(expected and expected.samples != self.member.samples())
+        if kind == Kind.SAVE:  # Within a step, its first micro-batch has given the result.
+            return not (self.has_computed or self.loops.behind or references.at(self.weights_position()))
+        return kind == Kind.ATTACHMENT and not references.is_checked
+
+    def end_saving(self) -> None:
+        """Carries out a SAVE task that has waited for a body."""
+        if self._is_saving:
+            self._is_saving = self.awaits_check = False
+            self._carry_out()
+
+    def restore_again(self) -> None:
+        """Undoes what the first bodies after resuming have done. Only a script that is alone may change its state."""
+        if self._resumed:
+            self.loops.behind = self._resumed
+            self.rewind()
+            self.loops.note_position()
+
+    def note_check(self) -> None:
+        self.references.is_checked, self._resumed = True, None
 
     # ---------- the loops ----------
 
@@ -352,6 +475,10 @@ class BaseSession(abc.ABC, Generic[_Held]):
         end_set_up()
         if self.loops.has_arrived():
             self._before_loop()
+            if not self.loops.behind:
+                self.references.forget()
+            has_check = not self.is_in_group and self.references.expected_at(self.weights_position())
+            self._resumed = self.loops.behind if has_check else None
             self.rewind()
             self._held = None
             self.loops.note_position()
@@ -379,20 +506,39 @@ class BaseSession(abc.ABC, Generic[_Held]):
             return None
         return self._capture_checkpoint(None if self._held else self.member.progress()[1], is_lasting=is_leaving)
 
+    def _has_new_step(self) -> bool:
+        return not (self.updates == self._checked_updates or self.has_dry_run or self.loops.behind)
+
+    def is_checkpoint_due(self) -> bool:
+        return bool(self.checkpoints and self._has_new_step() and self.checkpoints.timer.is_due())
+
     def checkpoint_if_due(self) -> None:
         """For the end of the loop's body, when the script's own state has caught up with the step."""
-        if self.updates == self._checked_updates or self.has_dry_run or self.loops.behind:
+        checkpoints = self.checkpoints
+        if not (checkpoints and self._has_new_step()):
             return
-        self._checked_updates = self.updates
-        if self.checkpoints and self.checkpoints.timer.is_due():
-            start = time.monotonic()
-            self._write_checkpoint(self.checkpoints)
-            self.checkpoints.timer.postpone(time.monotonic() - start)
+        self._checked_updates, start = self.updates, time.monotonic()
+        if checkpoints.timer.is_due():
+            self._write_checkpoint(checkpoints)
+            checkpoints.timer.postpone(time.monotonic() - start)
+        elif self._keeps_spares and checkpoints.spare_timer.is_due():
+            with self._signals:
+                if state := self._capture_if_new():
+                    checkpoints.keep_spare(state)
+            checkpoints.spare_timer.postpone(time.monotonic() - start)
+
+    def _save_checkpoint(self, state: StateDict) -> Path | None:
+        assert self.checkpoints
+        path, reference = self.checkpoints.save(state), self.references.at(self.weights_position())
+        if path and reference:
+            self.checkpoints.save_reference(reference)
+        self.references.is_wanted |= bool(path and self.references.is_used and not reference)
+        return path
 
     def _write_checkpoint(self, checkpoints: Checkpoints) -> None:
         with self._signals:
             if state := self._capture_if_new():
-                checkpoints.save(state)
+                self._save_checkpoint(state)
                 checkpoints.copy_newest(is_leaving=False)
 
     def _checkpoint_without_share(self, *, has_loaded: bool) -> None:
@@ -415,11 +561,16 @@ class BaseSession(abc.ABC, Generic[_Held]):
                 self._read_weights(agreed)
             self.after_skipping()
             self.missed.adopt(self.loops.capture_multiples()["multiples"], self.status().steps)
-        if is_in_loop and self.needs_extra_body():
-            return True
-        if is_in_loop and self.loops.has_arrived():
+        self.awaits_check = is_in_loop and self._needs_check()
+        return is_in_loop and (self.awaits_check or not self.end_loading())
+
+    def end_loading(self) -> bool:
+        """For a LOAD task within a loop. Returns False if an extra body must come first."""
+        if self.needs_extra_body():
+            return False
+        if self.loops.has_arrived():
             self.loops.behind = None
-        return False
+        return True
 
     def _is_local_step(self) -> bool:
         """Whether the task is a step that the group's count does not include yet."""
@@ -435,15 +586,25 @@ class BaseSession(abc.ABC, Generic[_Held]):
             raise
 
     def advance(self, *, is_in_loop: bool = False) -> None:
-        """Carries out tasks until the script has to run: for a micro-batch, a dry run or an extra body, after a step
-        of the group that it has taken part in, or because no task is left."""
+        """Carries out tasks until the script has to run: for a micro-batch, a dry run, a check or an extra body, after
+        a step of the group that it has taken part in, or because no task is left."""
         task = self.member.task
         with self._signals:
+            self.end_saving()
+            self.awaits_check = False
             self._take_control()
             while True:
                 self._next()
                 if task.kind == Kind.LOAD:
                     self._check_seed()
+                elif is_in_loop and task.kind in (Kind.SAVE, Kind.ATTACHMENT) and self._needs_check():
+                    self.awaits_check, self._is_saving, self._is_torn = True, task.kind == Kind.SAVE, False
+                    return
+                elif self._resumed and task.kind == Kind.COMPUTE:
+                    self.awaits_check = self._needs_check()
+                elif task.kind == Kind.RESTORE:
+                    self.references.forget()
+                    self.drop_spare()
                 is_over = task.kind in (Kind.COMPUTE, Kind.DONE)
                 is_step = is_in_loop and task.kind == Kind.STEP
                 if is_step and not self._is_local_step():

@@ -15,10 +15,11 @@ from .._elastic._launch import Placement
 from .._elastic._loops import STEPS_MAX
 from .._elastic._member import MERGES, MODES, Kind, OptimizerKind, Pass, Task, Verdict
 from .._elastic._randomness import GlobalGenerators, micro_batch_seed
+from .._elastic._results import Result
 from .._elastic._run import BaseElastic
 from .._elastic._settings import as_count, as_number, integer
 from .._elastic._signals import GRACE_S
-from .._elastic._trial import ANNOUNCEMENT, NOT_SHOWN, SUM, WHOLE_NOTE, Body, Run, Trial, part_sizes, sampled
+from .._elastic._trial import ANNOUNCEMENT, NOT_SHOWN, SUM, WHOLE_NOTE, Body, Floats, Run, Trial, part_sizes, sampled
 from .._keys import KeyFile
 from .._terminal import log
 from ..errors import Error, InputError, NumericError
@@ -119,6 +120,7 @@ class Elastic(BaseElastic[Session]):
         self._trial: Trial | None = None
         self._note = ""  # for an error of the script. It outlasts a loop that the error ends.
         self._before_body: Entries | None = None  # during a body whose own step must be undone
+        self._first_weights: list[Floats] | None = None  # some of their values, if it is a check at step 0
         self._is_repeating = False  # That body is one of `_repeated_steps`.
 
     def _draw_seed(self) -> int:
@@ -149,7 +151,7 @@ class Elastic(BaseElastic[Session]):
                 Checkpoints(directory, description, self._checkpoint_every, ArrayForm()) if directory else None
             )
             session = Session(self._replica, placement, checkpoints, self._progress, self._signals)
-            session.use_seed(options.seed)
+            self._set_up(session)
             session.resume(options)
             self._replica.layout.describe_vector(options)
             options.description = description.encode()
@@ -216,15 +218,15 @@ class Elastic(BaseElastic[Session]):
         self._note = WHOLE_NOTE if place in self._whole_loops else ""
         return self._micro_batches(session, loop)
 
-    def _advance(self, session: Session) -> None:
-        """Goes on to the next micro-batch, or to the end of a step of the group, or of the loop."""
+    def _advance(self) -> None:
+        session = self._joined()
         session.advance(is_in_loop=True)
         self._is_after_step = session.member.task.kind == Kind.STEP
 
-    def _advance_to_body(self, session: Session) -> None:
-        self._advance(session)
+    def _advance_to_body(self) -> None:
+        self._advance()
         while self._is_after_step:
-            self._advance(session)
+            self._advance()
 
     def _micro_batches(self, session: Session, loop: _Loop) -> Iterator[Any]:
         task = session.member.task
@@ -233,10 +235,15 @@ class Elastic(BaseElastic[Session]):
             session.is_in_loop = True
             self._replica.seal.close()
             self._replica.movement.watch_again()
-            self._advance_to_body(session)
+            yield from self._checks.before_loop()
+            self._signals.awaits_body = bool(session.checkpoints and session.references.is_used)
+            self._advance_to_body()
             self._progress.restart(session.position())
             while task.kind != Kind.DONE or session.needs_extra_body():
-                if task.kind != Kind.COMPUTE:
+                if session.awaits_check:
+                    yield from self._checks_for_task()
+                    self._end_body(session, loop)
+                elif task.kind != Kind.COMPUTE:
                     yield from self._extra_body(session, loop)
                 elif self._replica.movement.is_in_doubt:
                     yield from self._repeated_steps(session, loop)
@@ -245,6 +252,8 @@ class Elastic(BaseElastic[Session]):
                 else:
                     self._begin_body(session, task.seed, is_dropped=bool(task.is_rehearsal))
                     yield loop.data.fetch(task)
+                    if self._is_check_due(loop):
+                        yield from self._checks.for_checkpoint()
                     self._end_body(session, loop)
             self._replica.seal.open()
             self._note = ""
@@ -273,7 +282,8 @@ class Elastic(BaseElastic[Session]):
             else:
                 replica.movement.before_step()
             # A signal should not interrupt the script's own step. Only a group has other weights for the checkpoint.
-            self._signals.start_grace(GRACE_S if session.is_in_group else _OWN_STEP_S)
+            if not self._checks.is_running:
+                self._signals.start_grace(GRACE_S if session.is_in_group else _OWN_STEP_S)
             session.is_stepping = not is_dropped
         self._started = time.perf_counter()
 
@@ -285,7 +295,7 @@ class Elastic(BaseElastic[Session]):
         self._signals.end_grace()
         session.checkpoint_if_due()
         if self._is_after_step:
-            self._advance_to_body(session)
+            self._advance_to_body()
 
     def _drop_body(self) -> None:
         """A step of the script's own stays, unless it was only a measurement."""
@@ -296,6 +306,27 @@ class Elastic(BaseElastic[Session]):
 
     def _first_samples(self, loop: _Loop) -> Any:
         return loop.data.load(np.arange(min(loop.batch, loop.micro_batch)))
+
+    def _sampled_weights(self) -> list[Floats]:
+        entries = self._replica.tree.entries()
+        return [sampled(np.asarray(entries[slot.name])) for slot in self._replica.layout.slots]
+
+    def _begin_check_body(self, samples: list[int] | None, seed: int) -> Any:
+        assert isinstance(self._loop, _Loop)
+        self._begin_body(self._joined(), seed, is_dropped=True)
+        if not self._replica.update and self.steps == 0:
+            self._first_weights = self._sampled_weights()
+        return self._first_samples(self._loop) if samples is None else self._loop.data.load(np.array(samples))
+
+    def _drop_check_body(self) -> None:
+        self._drop_body()
+        self._first_weights = None
+
+    def _result(self, loss: float | None, arrays: list[Array] | None) -> Result:
+        """A step of the script's own stands for the gradient only at the start, since each member has its momentum."""
+        if self._first_weights:
+            return Result.of(loss, list(map(np.subtract, self._sampled_weights(), self._first_weights)))
+        return Result.of(loss, None if arrays is None else list(map(sampled, arrays)))
 
     def _extra_body(self, session: Session, loop: _Loop) -> Iterator[Any]:
         """It lets `every` report a multiple that this member has skipped."""
@@ -308,7 +339,7 @@ class Elastic(BaseElastic[Session]):
         if session.member.task.kind == Kind.LOAD:
             if session.loops.has_arrived():
                 session.rewind()
-            self._advance_to_body(session)
+            self._advance_to_body()
 
     def _repeated_steps(self, session: Session, loop: _Loop) -> Iterator[Any]:
         """Takes the same step several times, and undoes each. The member keeps its task meanwhile."""
@@ -355,7 +386,7 @@ class Elastic(BaseElastic[Session]):
         elif not session.member.task.is_rehearsal:
             self._keep_whole(loop.place, verdict)
             self._note = WHOLE_NOTE
-            self._advance_to_body(session)
+            self._advance_to_body()
 
     def _trial_bodies(self, session: Session, loop: _Loop) -> Iterator[Any]:
         """The member keeps its task meanwhile. Only a first body shows whether the script gives counts."""
@@ -383,7 +414,8 @@ class Elastic(BaseElastic[Session]):
 
     def _end_loop(self) -> None:
         assert self._session
-        self._loop, self._session.is_in_loop = None, False
+        self._checks.close()
+        self._loop, self._session.is_in_loop, self._signals.awaits_body = None, False, False
         self._drop_body()
         self._session.missed.end_body()
         self._generators.restore()
@@ -455,6 +487,8 @@ class Elastic(BaseElastic[Session]):
         with self._signals:
             if self._must_stop:
                 self._stop_if_asked()
+            elif self._checks.is_running:
+                self._checks.end_body(self._result(value, arrays))
             elif session.missed.periods:
                 self._drop_body()
                 return session.missed.follows_step and bool(session.loops.behind)
@@ -463,9 +497,14 @@ class Elastic(BaseElastic[Session]):
             elif self._trial and arrays is not None and counted is None:
                 self._trial.add(Body(list(map(sampled, arrays)), loss=math.nan if value is None else value))
                 self._drop_body()
+            elif self._checks.wants_result and not self._checks.take_result(self._result(value, arrays)):
+                self._trial, session.is_stepping = None, False
+                self._drop_body()
             else:
                 self._trial = None
+                if replica.update:  # A step of the script's own cannot be dropped.
+                    self._stop_within_step()
                 self._hand_in(session, value, arrays, counted)
                 self._drop_body()
-                self._advance(session)
+                self._advance()
         return session.updates > updates

@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: MIT
 """One process's part in a run: carries out the library's tasks on a script's arrays."""
 
+import contextlib
 import ctypes
 import functools
 import math
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import numpy as np
@@ -94,6 +95,27 @@ class Session(BaseSession[StateDict]):
         self._tree.set(self.replica.layout.weights_at(address))
         self.replica.seal.forget()
 
+    @contextlib.contextmanager
+    def agreed_weights(self) -> Iterator[None]:
+        if not (address := self.member.progress()[1]):
+            yield
+            return
+        own = self._tree.copy()
+        self._tree.set(self.replica.layout.weights_at(address))
+        self.replica.seal.forget()
+        try:
+            yield
+        finally:
+            self._tree.set(own)
+
+    def undoing(self) -> contextlib.AbstractContextManager[None]:
+        """The script may change nothing outside a step, and a step of its own is undone with its body."""
+        return contextlib.nullcontext()
+
+    def hash_weights(self) -> int:
+        entries = self._tree.entries()
+        return checksum(entries[slot.name] for slot in self.replica.layout.slots) << 1  # Bit 0 is ignored.
+
     def _capture_checkpoint(self, agreed: int | None = None, *, is_lasting: bool = False) -> StateDict:
         state = self._capture()
         if agreed:
@@ -167,6 +189,7 @@ class Session(BaseSession[StateDict]):
         if status.realignments > self._realignments and is_comparable and names[0] in state["entries"]:
             check_drift(dict(zip(names, self._weights(), strict=True)), state["entries"])
         self._restore(state, None, status.steps)
+        self._receive_reference(state)
         self._loaded_loss = status.steps, float(state.get("loss", math.nan))
         self.progress.restart(self.position())
         log(f"took the group's state at step {status.steps}")
@@ -205,10 +228,10 @@ class Session(BaseSession[StateDict]):
             case Kind.GET_WEIGHTS:
                 replica.layout.get_weights(task.first, floats_at(task.vector, task.floats))
             case Kind.HASH:
-                entries = self._tree.entries()
-                task.hash = checksum(entries[slot.name] for slot in replica.layout.slots) << 1  # Bit 0 is ignored.
+                task.hash = self.hash_weights()
             case Kind.SAVE:
-                self._lend(task, {**self._capture(has_weights=not task.vector), "loss": str(self.status().loss)})
+                state = {**self._capture(has_weights=not task.vector), **self._capture_reference()}
+                self._lend(task, {**state, "loss": str(self.status().loss)})
             case Kind.KEEP:
                 self._lend(task, self._capture(has_weights=False))
             case Kind.SAVE_RESULT:

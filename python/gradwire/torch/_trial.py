@@ -13,6 +13,7 @@ import statistics
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
+import numpy as np
 import torch
 from torch import Tensor, nn
 from torch.nn import functional
@@ -140,12 +141,22 @@ class Conditions(contextlib.ExitStack):
         return normalized.to(values.dtype)
 
 
-def take_gradient(tensors: Iterable[Tensor]) -> list[Floats]:
-    """Clears the gradients, and returns them in the form of a trial's `Body`."""
+def sample_gradient(tensors: Iterable[Tensor], factor: float = 1) -> list[Floats]:
+    """Returns the gradients in the form of a trial's `Body`."""
     values = []
     for tensor in tensors:
         stride = stride_for(tensor.numel())
-        gradient = torch.zeros_like(tensor) if tensor.grad is None else tensor.grad.to_dense()
-        values.append((gradient.detach().reshape(-1)[::stride].cpu().real.double() * stride**0.5).numpy())
+        if tensor.grad is None:
+            values.append(np.zeros(len(range(0, tensor.numel(), stride))))
+        else:
+            some = tensor.grad.to_dense().detach().reshape(-1)[::stride]
+            values.append((some.cpu().real.double() * (factor * stride**0.5)).numpy())
+    return values
+
+
+def take_gradient(tensors: Iterable[Tensor]) -> list[Floats]:
+    """Also clears them."""
+    values = sample_gradient(tensors := list(tensors))
+    for tensor in tensors:
         tensor.grad = None
     return values

@@ -4,6 +4,7 @@ import contextlib
 import json
 import math
 import time
+from collections.abc import Iterator
 from typing import Any
 
 import torch
@@ -21,8 +22,9 @@ from ...errors import Error, InputError, NumericError
 from .._common._hashing import checksum
 from .._common._safetensors import OpenFile
 from .._common._stored import read_state, write_state
-from ._held import Held, Holder
-from ._loading import loaded
+from ._fingerprints import fingerprint_of
+from ._held import Held, Holder, set_aside
+from ._loading import copy_into, loaded
 from ._replica import NOT_FINITE, Replica
 
 
@@ -171,6 +173,42 @@ class Session(BaseSession[Held]):
     def _read_weights(self, address: int) -> None:
         self.replica.weights.read(address)
 
+    @contextlib.contextmanager
+    def _keeping_weights(self) -> Iterator[None]:
+        weights = self.replica.weights
+        own = set_aside([tensor.detach() for tensor in weights.tensors()])
+        try:
+            yield
+        finally:
+            for tensor, value in zip(weights.tensors(), own, strict=True):
+                copy_into(tensor.detach(), value)
+
+    @contextlib.contextmanager
+    def agreed_weights(self) -> Iterator[None]:
+        if not (address := self.member.progress()[1]):
+            yield
+            return
+        agreed = self.replica.state.agreed(address, is_lasting=False)
+        with self._keeping_weights():
+            for tensor in self.replica.weights.tensors():
+                copy_into(tensor.detach(), agreed[id(tensor)])
+            yield
+
+    @contextlib.contextmanager
+    def undoing(self) -> Iterator[None]:
+        script = self.replica.script
+        contents = script.contents(script.objects)
+        before, objects = fingerprint_of(contents), set_aside(contents)
+        with self._keeping_weights():
+            try:
+                yield
+            finally:
+                if fingerprint_of(script.contents(script.objects)) != before:
+                    self.replica.state.load_script_objects(objects)
+
+    def hash_weights(self) -> int:
+        return self.replica.weights.hash()
+
     def _before_loop(self) -> None:
         self.replica.discovery.search(is_needed=bool(self.loops.behind) or self.loops.is_first_of_phase())
 
@@ -205,7 +243,7 @@ class Session(BaseSession[Held]):
         if task.may_round_state and not self._held:  # A held state would take that for a change by the script.
             self.replica.state.round_moments(self.status().steps)
         state = {**self._capture(parameters=not task.vector), **self.replica.capture_for_peer(),
-                 "loss": float(self.status().loss)}
+                 **self._capture_reference(), "loss": float(self.status().loss)}
         try:
             try:
                 task.state_len = write_state(task.file, state, self.replica.state.namer(), halves=True)
@@ -221,6 +259,7 @@ class Session(BaseSession[Held]):
             reason = state.get("error") if isinstance(state, dict) else None
             raise InputError(f"cannot take the group's state: {reason or 'it has no model'}")
         self._restore(self._with_own_changes(state, status.steps), None, status.steps)
+        self._receive_reference(state)
         self._loaded_loss = status.steps, float(state.get("loss", math.nan))
         self.progress.restart(self.position())
         log(f"took the group's state at step {status.steps}")
@@ -246,14 +285,14 @@ class Session(BaseSession[Held]):
             self.checkpoints.timer.expire()
 
     def _carry_out(self) -> None:
-        task, weights = self.member.task, self.replica.weights
+        task = self.member.task
         match task.kind:
             case Kind.STEP:
                 self._apply()
             case Kind.GET_WEIGHTS | Kind.SET_WEIGHTS | Kind.GET_GRADIENT:
                 self.replica.move(task)
             case Kind.HASH:
-                task.hash = weights.hash()
+                task.hash = self.hash_weights()
                 self.replica.drift.is_hashed = True
             case Kind.SAVE:
                 self._save()
