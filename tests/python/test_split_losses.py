@@ -51,7 +51,23 @@ def zero_if_ignored(outputs, targets):
     return -(outputs.gather(1, targets.relu()[:, None])[:, 0] * (targets >= 0)).mean()
 
 
+class TimeFirst(nn.Module):
+    def forward(self, x):
+        return x.T
+
+
 class Weighting(Case):
+    @forked
+    def test_outputs_with_the_samples_last_are_evaluated_batch_by_batch(self):
+        def loss(outputs, targets):
+            return functional.nll_loss(outputs.T, targets)
+
+        model = nn.Sequential(*small(), TimeFirst())
+        expected = loss(model(INPUTS), CLASSES).item()
+        with Split(model, loss=loss, checkpoint=False) as run:
+            list(run.train(ROWS, batch=6, micro_batch=2, optimizer=functools.partial(torch.optim.SGD, lr=0)))
+            self.assertAlmostEqual(run.evaluate(ROWS), expected, places=5)
+
     def test_every_known_loss_matches_the_whole_batch(self):
         weight, values = torch.tensor([0.0, 0.5, 3.0, 1.0]), TensorDataset(INPUTS, INPUTS.flatten(1)[:, :4])
         cases = {"default": (functional.cross_entropy, ignoring(-100)),

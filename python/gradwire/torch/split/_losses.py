@@ -32,7 +32,7 @@ class Tally:
     """Of one step or evaluation. It stays empty except on the last stage's rank."""
 
     def __init__(self, samples: int, predicts: bool = False, whole: WholeLoss | None = None) -> None:
-        self.whole = whole
+        self.whole, self.is_evaluation = whole, not torch.is_grad_enabled()
         self.predicts, self.prediction = predicts, -1  # the likeliest token after the last one, instead of a loss
         self.samples, self._nominal, self._count = samples, 0.0, 0.0
         self.current = 0  # samples of the micro-batch
@@ -114,6 +114,8 @@ def _run_trial(function: Loss, outputs: Any, targets: Tensor, trial: Trial, gene
 
 
 def _weighted(loss: Tensor, divisor: Divisor, outputs: Any, tally: Tally) -> Tensor:
+    if divisor.is_in_doubt and tally.is_evaluation and not tally.whole:  # as a plain loop averages its batches
+        divisor = Divisor(tally.current)
     if divisor.is_in_doubt:
         if not tally.whole:
             raise refusal(NOT_SHOWN)
