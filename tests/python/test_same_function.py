@@ -11,7 +11,7 @@ import unittest
 from pathlib import Path
 
 import numpy as np
-from elastic_case import pause_for_newcomer, wait_for, wait_for_members
+from elastic_case import is_check, pause_for_newcomer, wait_for, wait_for_members
 from gradwire import Elastic, InputError, MismatchError, Stopped
 from gradwire._elastic._results import REPETITIONS, Position, Reference, Result
 from test_numpy_elastic import Case, Child
@@ -80,7 +80,7 @@ class Resuming(Case):
                 interrupt = interrupt_at(6, 2 if when == "later" and loop else 0)
                 self.stop(**{"after" if when == "after" else "before": interrupt}, loop=loop, **change)
                 saved = files()
-                with self.assertRaisesRegex(MismatchError, f"{OTHER_FUNCTION}.* delete step-6.* delete micro-batch"):
+                with self.assertRaisesRegex(MismatchError, f"{OTHER_FUNCTION}.* delete step-[67].* delete micro-batch"):
                     train(checkpoint="saved", loop=loop)
                 self.assertEqual(files(), saved)
                 Path("saved/micro-batch.json").unlink()
@@ -122,6 +122,13 @@ class Resuming(Case):
             self.stop(before=with_own_noise, after=interrupt_at(6), has_own_step=has_own_step)
             weights, _ = train(checkpoint="saved", before=with_own_noise, has_own_step=has_own_step)
             np.testing.assert_allclose(weights[0], [0.8, 1.6, 2.4, 3.2], atol=0.6)
+
+    def test_a_body_that_differs_under_every_resumes(self):
+        def scale(run, x):
+            return 3 * x if run.every(6) else x
+
+        self.stop(before=scale, after=interrupt_at(6))
+        self.assert_same(train(checkpoint="saved", before=scale)[0], train(before=scale)[0])
 
     def test_a_converged_run_resumes_with_other_rounding(self):
         loop = {"epochs": 100}
@@ -223,13 +230,14 @@ class Joining(Case):
     def test_a_checkpoint_of_rounds_is_checked(self):
         options = {"mode": "local", "checkpoint": "saved", "loop": {"micro_batch": 4, "epochs": 20}}
 
-        def interrupt(run):
+        def interrupt(run, x):
             time.sleep(0.02)
-            if 0 < run.steps < 70:
+            if 0 < run.steps < 70 and not is_check(run):
                 signal.raise_signal(signal.SIGTERM)
+            return x
 
         address = self.coordinator(2)
-        for member in [Child(self, train, join=address, after=interrupt, **options) for _ in range(2)]:
+        for member in [Child(self, train, join=address, before=interrupt, **options) for _ in range(2)]:
             self.assertEqual(member.exit_code(), 4)
         self.assertRaisesRegex(MismatchError, OTHER_FUNCTION, train, penalty=5.0, **options)
         np.testing.assert_allclose(train(**options)[0][0], [1, 2, 3, 4], atol=0.01)

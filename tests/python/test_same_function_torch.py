@@ -20,21 +20,24 @@ DATA = TensorDataset(X, X[:, :3].argmax(1))
 OTHER_FUNCTION = "computes a different function"
 
 
-def train(labels=(0, 1, 2), each=lambda _: None, *, micro_batch=8, is_narrow=False, has_noise=False, **options):
-    """With whole batches, it may update its average in every body."""
+def train(labels=(0, 1, 2), each=None, before=None, *, micro_batch=8, is_narrow=False, has_noise=False, **options):
+    """With whole batches, it may update its average and its generator in every body."""
     torch.manual_seed(0)
     model = nn.Sequential(nn.Linear(6, 32), nn.Dropout(0.05), nn.ReLU(), nn.Linear(32, 3))
     average, generator = torch.zeros(3), torch.Generator().manual_seed(1)
     options = {"checkpoint": False, "mode": "sync", "state": {"average": average, "noise": generator}} | options
     with Elastic(model, torch.optim.Adam(model.parameters(), 0.02), **options) as run:
         for x, y in run.batches(DATA, batch=16, micro_batch=micro_batch, epochs=20):
+            if before:
+                before(run)
             noise = 0.1 * torch.randn(x.shape, generator=generator) if has_noise else 0
             with torch.autocast("cpu", enabled=is_narrow):
                 loss = functional.cross_entropy(model(x + noise), torch.tensor(labels)[y])
             loss.backward()
             if run.step(loss, count=len(x)) or not micro_batch:
                 average.lerp_(model[3].bias.detach(), 0.01)
-            each(run)
+            if each:
+                each(run)
     return [model.state_dict(), average]
 
 
@@ -55,11 +58,18 @@ def note_work(run):
 
 class SameFunction(GroupCase):
     def test_a_checkpoint_of_other_labels_is_refused(self):
-        self.assertEqual(Child(self, train, each=interrupt, has_noise=True, checkpoint="saved").exit_code(), 4)
-        changed = Child(self, train, (2, 0, 1), has_noise=True, checkpoint="saved")
-        self.assertRaisesRegex(MismatchError, f"{OTHER_FUNCTION}.*step-30.safetensors and step-30.pt", changed.result)
-        resumed, whole = (Child(self, train, has_noise=True, checkpoint=each).result() for each in ("saved", False))
-        assert_close(resumed, whole, rtol=0, atol=0)
+        def noisy(*arguments, is_in_group=False, **options):
+            join = self.coordinator(1) if is_in_group else None
+            return Child(self, train, *arguments, micro_batch=None, has_noise=True, join=join, **options)
+
+        whole = noisy().result()
+        for is_in_group in (False, True):
+            with self.subTest(is_in_group=is_in_group):
+                options = {"checkpoint": f"saved-{is_in_group}", "is_in_group": is_in_group}
+                self.assertEqual(noisy(before=interrupt, **options).exit_code(), 4)
+                with self.assertRaisesRegex(MismatchError, f"{OTHER_FUNCTION}.*step-31.safetensors and step-31.pt"):
+                    noisy((2, 0, 1), **options).result()
+                assert_close(noisy(**options).result(), whole, rtol=0, atol=0)
 
     def test_a_newcomer_with_other_labels_is_refused_and_changes_nothing(self):
         options = {"join": self.coordinator(1), "micro_batch": None}

@@ -10,7 +10,6 @@ import contextlib
 import math
 import os
 import re
-import shutil
 import sys
 import time
 from collections.abc import Callable
@@ -26,10 +25,10 @@ from ..errors import InputError
 from ._checkpointing import PICKLED, STORED, SUFFIXES, Timer, replacing
 from ._results import Reference
 from ._settings import StateDict, first_difference, mismatch
+from ._spare import Spare
 
 _COST_RATIO = 100  # of the time between checkpoints to the time that one takes
 _ALWAYS_COPIED_BYTES = 16 << 20  # a larger checkpoint gets its .pt copy only when the member leaves
-_SPARE_COST_RATIO = 200
 FINAL, REFERENCE = "final", "micro-batch.json"
 STEP = re.compile(r"step-(\d+)\.(pt|safetensors)(\.\w+\.partial)?")
 RETIRED = "finished-"  # before the name of a checkpoint whose run another member has saved
@@ -47,6 +46,9 @@ class Form(Protocol):
 
     def upgrade(self, state: Any, path: Path) -> StateDict:
         """Returns what `read` has returned in today's form."""
+
+    def size(self, state: StateDict) -> int:
+        """Returns the bytes of its arrays."""
 
     def write(self, state: StateDict, file: BinaryIO) -> None:
         """Writes a checkpoint."""
@@ -99,8 +101,7 @@ class Checkpoints:
         self._form, self._uncompared_lines = form, uncompared_lines
         self._final = self.directory / f"{FINAL}{form.export_suffix}"
         self.timer = Timer(every, _COST_RATIO)
-        self.spare_timer = Timer(0, _SPARE_COST_RATIO)
-        self._spare: tuple[int, BinaryIO] | None = None  # a step, and its checkpoint in memory
+        self.spare = Spare()
         self.resumed: Path | None = None
         self.seed = 0  # of the run, which each file keeps
         self.has_failed = False  # to write a file
@@ -236,27 +237,12 @@ class Checkpoints:
         """A failure is logged, and leaves the previous checkpoint in place."""
         return self._save(state["step"], lambda file: self._form.write(self._completed(state), file))
 
-    def keep_spare(self, state: StateDict) -> None:
-        """Keeps a checkpoint in memory, for an error that leaves the weights half changed."""
-        self.drop_spare()
-        with contextlib.suppress(OSError, InputError), contextlib.ExitStack() as undo:  # `save` reports these
-            file = undo.enter_context(os.fdopen(os.memfd_create("checkpoint"), "w+b"))
-            self._form.write(self._completed(state), file)
-            self._spare = state["step"], file
-            undo.pop_all()
-
-    def drop_spare(self) -> None:
-        spare, self._spare = self._spare, None
-        if spare:
-            spare[1].close()
+    def keep_spare(self, capture: Callable[[], StateDict | None]) -> None:
+        self.spare.renew(capture, self._form.size, lambda state, file: self._form.write(self._completed(state), file))
 
     def save_spare(self) -> Path | None:
         """Returns None unless it is newer than the checkpoint, and has been written."""
-        if not (self._spare and self.is_needed(self._spare[0])):
-            return None
-        step, spare = self._spare
-        spare.seek(0)
-        return self._save(step, lambda file: shutil.copyfileobj(spare, file))
+        return self._save(self.spare.step, self.spare.copy_to) if self.is_needed(self.spare.step) else None
 
     def copy_newest(self, *, is_leaving: bool) -> None:
         """Writes the .pt copy of the newest checkpoint, unless that would hold up training. A failure is logged."""

@@ -29,12 +29,25 @@ class Checks:
     def __init__(self, session: BaseSession[Any], signals: Signals, bodies: Bodies) -> None:
         self._session, self._references, self._signals, self._bodies = session, session.references, signals, bodies
         self.is_running = False  # A body has not come to its `run.step` yet.
-        self._undo: contextlib.ExitStack | None = None  # until it has ended
+        self._undo: contextlib.ExitStack | None = None  # until the last body of a check has ended
         self._to_keep: tuple[list[int] | None, int] | None = None  # its samples and seed, unless it is a repetition
         self._result: Result | None = None
 
+    @property
+    def is_open(self) -> bool:
+        return self._undo is not None
+
+    def _open(self, *, uses_agreed: bool = True) -> None:
+        session = self._session
+        with self._signals:
+            self._undo = contextlib.ExitStack()
+            if session.is_in_group:  # Alone, it has a checkpoint to return to.
+                self._undo.enter_context(session.undoing(ends_at_step=self._signals.is_pending()))
+            if uses_agreed:
+                self._undo.enter_context(session.agreed_weights())
+
     def close(self) -> None:
-        """Undoes a body, and carries out a task that has waited for it."""
+        """Undoes the bodies, and carries out a task that has waited for them."""
         undo, self._undo = self._undo, None
         if undo:
             with self._signals:
@@ -55,27 +68,23 @@ class Checks:
         self._drop()
         self._signals.check()
 
-    def _body(
-        self, samples: list[int] | None, seed: int, *, keeps: bool, uses_agreed: bool = True
-    ) -> Generator[Any, None, Result | None]:
+    def _body(self, samples: list[int] | None, seed: int, *, keeps: bool) -> Generator[Any, None, Result | None]:
         """Returns None if the script has stopped the run."""
-        session = self._session
-        self._result, self._to_keep = None, (samples, seed) if keeps else None
-        with self._signals:
-            self._undo = contextlib.ExitStack()
-            if session.is_in_group and not self._signals.is_pending():  # Alone, it has a checkpoint to return to.
-                self._undo.enter_context(session.undoing())
-            if uses_agreed:
-                self._undo.enter_context(session.agreed_weights())
-            self.is_running = True
+        self._result, self._to_keep, self.is_running = None, (samples, seed) if keeps else None, True
         yield self._bodies.begin(samples, seed)
         self._bodies.confirm()
+        return self._result if self.is_open else None
+
+    def _provide(self, samples: list[int] | None = None, seed: int = 0, *, uses_agreed: bool = True) -> Iterator[Any]:
+        self._open(uses_agreed=uses_agreed)
+        yield from self._body(samples, seed, keeps=True)
         self.close()
-        return None if session.status().is_stopped else self._result
 
     def _reproduce(self, expected: Reference) -> Iterator[Any]:
+        """A generator in the script's state advances from body to body, and so shows its spread."""
         if self._session.loops.differs_from_saved():
             return
+        self._open()
         own: list[Result] = []
         while not own or (miss := expected.find_miss(own)):
             if len(own) == REPETITIONS:
@@ -84,6 +93,7 @@ class Checks:
             if result is None:
                 return
             own.append(result)
+        self.close()
         self._session.restore_again()
         self._session.note_check()
 
@@ -96,9 +106,8 @@ class Checks:
             yield from self._reproduce(expected)
         if references.owes_attachment and not session.loops.saved_pass() and not session.status().is_stopped:
             references.owes_attachment, weights_hash = False, session.hash_weights()
-            if (yield from self._body(None, 0, keeps=True, uses_agreed=False)):
-                reference = references.at(session.weights_position())
-                assert reference
+            yield from self._provide(uses_agreed=False)
+            if (reference := references.at(session.weights_position())) and not session.status().is_stopped:
                 session.member.attach(reference.to_attachment(weights_hash))
 
     def for_task(self) -> Iterator[Any]:
@@ -106,7 +115,7 @@ class Checks:
         session, task = self._session, self._session.member.task
         session.awaits_check, position = False, session.weights_position()
         if task.kind == Kind.SAVE:
-            yield from self._body(None, 0, keeps=True)
+            yield from self._provide()
             return
         if task.kind == Kind.ATTACHMENT:
             with session.agreed_weights():
@@ -133,7 +142,7 @@ class Checks:
                 samples, seed = session.member.samples(), task.seed
             if self._signals.is_pending():
                 self._signals.start_grace(_LAST_BODY_S)
-        yield from self._body(samples, seed, keeps=True)
+        yield from self._provide(samples, seed)
 
     # ---------- the loop's own micro-batches ----------
 
@@ -143,10 +152,13 @@ class Checks:
         session, references = self._session, self._references
         if references.is_used and session.member.task.may_save:
             return not references.at(session.weights_position())
-        return references.is_wanted or (self._signals.is_pending() and session.lacks_reference())
+        return references.is_wanted
 
-    def take_result(self, result: Result) -> bool:
-        """Returns False if the micro-batch must be dropped, and come again after a check."""
+    def take_result(self, result: Result, has_reported: bool) -> bool:
+        """Returns False if the micro-batch must be dropped, and come again after a check.
+
+        `has_reported` if `run.every` was True in its body, as it never is in a repetition.
+        """
         session = self._session
         expected = self._references.expected_at(session.weights_position())
         if expected and expected.samples == session.member.samples():
@@ -155,7 +167,7 @@ class Checks:
                 session.restore_again()
                 return False
             session.note_check()
-        if session.has_agreed_weights():  # The member's own are ahead of those.
+        if has_reported or session.has_agreed_weights():  # In rounds, the member's weights are ahead of those.
             self._references.note_sizes(result)
         else:
             session.keep_result(session.member.samples(), session.member.task.seed, result)

@@ -191,5 +191,8 @@ class Loops:
             self._reported.add(period)
         return period in self._reported
 
-    def forget_reports(self) -> None:
+    def forget_reports(self) -> bool:
+        """Returns whether there were any."""
+        has_reported = bool(self._reported)
         self._reported.clear()
+        return has_reported

@@ -196,7 +196,7 @@ class BaseElastic(abc.ABC, Generic[_Session]):
         """
         session, period = self._joined(), integer("steps", steps)
         is_missed = period in session.missed.periods
-        if (session.loops.behind and not is_missed) or self._checks.is_running:
+        if (session.loops.behind and not is_missed) or self._checks.is_open:
             return False
         if self._loop:
             session.missed.note_call(period, session.status().steps, is_after_step=self._started is None)
@@ -383,11 +383,6 @@ class BaseElastic(abc.ABC, Generic[_Session]):
         """Ask when the script has come to the end of a body."""
         is_handed_in = self._loop is loop and self._started is None
         return is_handed_in and self._checks.is_due_for_checkpoint and not self._joined().awaits_check
-
-    def _stop_within_step(self) -> None:
-        """Raises a signal that has waited for this micro-batch. In rounds, it waits for a further one."""
-        if self._signals.is_pending() and not self._joined().has_agreed_weights():
-            self._signals.check()
 
     def _checks_for_task(self) -> Iterator[Any]:
         """Then advances, unless the task is a micro-batch, or a LOAD that needs an extra body."""

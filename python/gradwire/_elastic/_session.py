@@ -30,7 +30,6 @@ from ._signals import Signals
 
 _Held = TypeVar("_Held")
 _REFERENCE = "reference"  # in a state for a peer
-_SPARE_FLOATS_MAX = 1 << 22  # of a model whose checkpoint is also kept in memory
 
 
 class BaseSession(abc.ABC, Generic[_Held]):
@@ -55,7 +54,6 @@ class BaseSession(abc.ABC, Generic[_Held]):
         self.awaits_check = False  # the task needs `Checks.for_task`
         self._is_saving = False  # It is a SAVE, which has not been carried out.
         self._resumed: tuple[StateDict, Origin] | None = None  # alone, the loop's first state, until its check
-        self._keeps_spares = False
         self._checked_updates = 0  # when a checkpoint was last considered
         self._needs_barrier = False
         self._realignments = 0  # that have been explained
@@ -93,8 +91,8 @@ class BaseSession(abc.ABC, Generic[_Held]):
         """Meanwhile the model has the group's weights. In rounds, a member's own are ahead of those."""
 
     @abc.abstractmethod
-    def undoing(self) -> contextlib.AbstractContextManager[None]:
-        """At its end, undoes what a script may change in a body without a step."""
+    def undoing(self, *, ends_at_step: bool) -> contextlib.AbstractContextManager[None]:
+        """At its end, undoes what a script may change in a body without a step, or in its part before `run.step`."""
 
     @abc.abstractmethod
     def hash_weights(self) -> int:
@@ -254,7 +252,6 @@ class BaseSession(abc.ABC, Generic[_Held]):
 
     def join(self, options: Options) -> None:
         options.can_recover = 1
-        self._keeps_spares = options.count <= _SPARE_FLOATS_MAX
         self.member, self.is_open = Member(options, log), True
 
     def close(self) -> None:
@@ -265,7 +262,7 @@ class BaseSession(abc.ABC, Generic[_Held]):
 
     def drop_spare(self) -> None:
         if self.checkpoints:
-            self.checkpoints.drop_spare()
+            self.checkpoints.spare.drop()
 
     def finish(self, keeps_result: bool) -> None:
         loops = self.loops
@@ -323,6 +320,8 @@ class BaseSession(abc.ABC, Generic[_Held]):
             if self.checkpoints:
                 log("no checkpoint is written, since the latest rounds may have damaged the weights")
             return False
+        if self.has_dry_run and not reason and isinstance(error, Exception) and not isinstance(error, Error):
+            self._save_spare("the error has interrupted a step")
         if reason:
             self._save_spare(f"the script has changed {reason}", is_wanted=not isinstance(error, Error))
         is_foreign = isinstance(error, MismatchError) and not self.status().is_refused
@@ -362,9 +361,8 @@ class BaseSession(abc.ABC, Generic[_Held]):
 
     def save_before_leaving(self) -> None:
         """For the end of a body, when a signal is pending."""
-        with self._signals:
-            if state := self._capture_if_new():
-                self._save_last(state)
+        if state := self._capture_if_new():
+            self._save_last(state)
 
     # ---------- the results of micro-batches ----------
 
@@ -521,11 +519,9 @@ class BaseSession(abc.ABC, Generic[_Held]):
         if checkpoints.timer.is_due():
             self._write_checkpoint(checkpoints)
             checkpoints.timer.postpone(time.monotonic() - start)
-        elif self._keeps_spares and checkpoints.spare_timer.is_due():
+        elif checkpoints.spare.is_due():
             with self._signals:
-                if state := self._capture_if_new():
-                    checkpoints.keep_spare(state)
-            checkpoints.spare_timer.postpone(time.monotonic() - start)
+                checkpoints.keep_spare(self._capture_if_new)
 
     def _save_checkpoint(self, state: StateDict) -> Path | None:
         assert self.checkpoints
@@ -625,6 +621,7 @@ class BaseSession(abc.ABC, Generic[_Held]):
                     self._checkpoint_without_share(has_loaded=False)
                 if is_over:
                     return
-                self._signals.check()
+                if task.kind == Kind.NONE or not self._signals.is_waiting_for_body():
+                    self._signals.check()
                 if is_in_loop and not self.has_computed:
                     self._while_passive()

@@ -483,7 +483,7 @@ class Elastic(BaseElastic[Session]):
         if loop.gives_counts is (counted is None):
             raise InputError("run.step() got a count for only some micro-batches of this loop; expected all or none")
         loop.gives_counts = counted is not None
-        session.loops.forget_reports()
+        has_reported = session.loops.forget_reports()
         with self._signals:
             if self._must_stop:
                 self._stop_if_asked()
@@ -497,13 +497,11 @@ class Elastic(BaseElastic[Session]):
             elif self._trial and arrays is not None and counted is None:
                 self._trial.add(Body(list(map(sampled, arrays)), loss=math.nan if value is None else value))
                 self._drop_body()
-            elif self._checks.wants_result and not self._checks.take_result(self._result(value, arrays)):
+            elif self._checks.wants_result and not self._checks.take_result(self._result(value, arrays), has_reported):
                 self._trial, session.is_stepping = None, False
                 self._drop_body()
             else:
                 self._trial = None
-                if replica.update:  # A step of the script's own cannot be dropped.
-                    self._stop_within_step()
                 self._hand_in(session, value, arrays, counted)
                 self._drop_body()
                 self._advance()

@@ -108,7 +108,7 @@ class Session(BaseSession[StateDict]):
         finally:
             self._tree.set(own)
 
-    def undoing(self) -> contextlib.AbstractContextManager[None]:
+    def undoing(self, *, ends_at_step: bool) -> contextlib.AbstractContextManager[None]:
         """The script may change nothing outside a step, and a step of its own is undone with its body."""
         return contextlib.nullcontext()
 

@@ -89,6 +89,9 @@ class ArrayForm:
             return {**state, "seed": stated_seed(state["description"]), "verdicts": {}}
         return dict(state)
 
+    def size(self, state: StateDict) -> int:
+        return sum(getattr(entry, "nbytes", 0) for entry in state["entries"].values())
+
     def write(self, state: StateDict, file: BinaryIO) -> None:
         file.writelines(pieces_of(state))
 

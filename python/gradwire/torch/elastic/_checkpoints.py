@@ -18,6 +18,7 @@ from .._common._stored import read_state, write_state
 from .._common._structure import Namer
 from ._held import on_cpu
 from ._migration import CHECKPOINT_FORMAT, Completion, upgrade_checkpoint
+from ._serialization import tensors_of
 
 _FINAL = FINAL + PICKLED
 
@@ -74,6 +75,9 @@ class TorchForm:
 
     def upgrade(self, state: Any, path: Path) -> StateDict:
         return upgrade_checkpoint(state, path, self._complete_objects)
+
+    def size(self, state: StateDict) -> int:
+        return sum(tensor.shape.numel() * tensor.dtype.itemsize for tensor in tensors_of(state))
 
     def write(self, state: StateDict, file: BinaryIO) -> None:
         write_state(file.fileno(), state, self._make_namer())

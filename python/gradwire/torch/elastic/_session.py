@@ -195,11 +195,11 @@ class Session(BaseSession[Held]):
             yield
 
     @contextlib.contextmanager
-    def undoing(self) -> Iterator[None]:
+    def undoing(self, *, ends_at_step: bool) -> Iterator[None]:
         script = self.replica.script
         contents = script.contents(script.objects)
         before, objects = fingerprint_of(contents), set_aside(contents)
-        with self._keeping_weights():
+        with contextlib.nullcontext() if ends_at_step else self._keeping_weights():
             try:
                 yield
             finally:
