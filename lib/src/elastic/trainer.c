@@ -745,8 +745,8 @@ static enum trainer_result choose(struct trainer *t, struct gradwire_task *task,
         return local_refresh(t);
     if (local_plan_turn(t))
         return local_sweep(t, SWEEP_MERGE);
-    /* A snapshot between passes includes what the caller does there. */
-    if (donor_needs_snapshot(&p->donor) && (t->goal == GOAL_JOIN || !has_reached_goal(t)))
+    /* A snapshot before or between passes includes what the caller does there. */
+    if (donor_needs_snapshot(&p->donor) && !has_reached_goal(t))
         return handover_save(t, task);
     if (recovery_must_keep(t, now_ns))
         return recovery_keep(t, task);
