@@ -519,7 +519,7 @@ class Samples(Case):
 
         child = Child(self, member)
         self.assertEqual(child.exit_code(), 4, child.log())
-        self.assertEqual(sorted(os.listdir("saved")), ["micro-batch.json", "step-5.pt", "step-5.safetensors"])
+        self.assertEqual(sorted(os.listdir("saved")), ["micro-batch.json", "step-6.pt", "step-6.safetensors"])
 
     def test_an_error_in_a_worker_ends_the_member(self):
         class Broken(list):

@@ -364,13 +364,13 @@ class Checkpoints(GroupCase):
         with mock.patch.object(torch, "save", side_effect=OSError), contextlib.redirect_stderr(io.StringIO()) as log:
             self.assertRaises(KeyError, train, fail_at(3))
         self.assertRegex(log.getvalue(), "cannot write .*step-3.pt")
-        self.assertEqual(os.listdir("saved"), ["step-3.safetensors"])
+        self.assertEqual([path.name for path in Path("saved").glob("step-*")], ["step-3.safetensors"])
 
     @forked
     def test_a_copy_does_not_outlive_a_run_that_finishes_meanwhile(self):
         with mock.patch.object(torch, "save", lambda *_: os.remove("saved/step-3.safetensors")):
             self.assertRaises(KeyError, train, fail_at(3))
-        self.assertEqual(os.listdir("saved"), [])
+        self.assertEqual(list(Path("saved").glob("step-*")), [])
 
     @forked
     def test_large_weights_are_held_in_a_file_or_watched(self):

@@ -20,6 +20,7 @@ from elastic_case import GroupCase, pause_for_newcomer, wait_for
 from gradwire import Elastic, InputError, MismatchError, NumericError, Stopped
 from gradwire._native import program
 from gradwire.elastic import _stored
+from gradwire.elastic._session import Session
 from numpy_networks import BATCH, STEPS, STYLES, Functional, InPlace, Replacing, X, Y, backpropagate, loss_of
 
 QUIET = {"checkpoint": False, "progress": False, "seed": 0}
@@ -90,6 +91,18 @@ class Alone(Case):
                 for found, array in zip(net.weights, expected, strict=True):
                     self.assertEqual(np.asarray(found).dtype, dtype)
                     np.testing.assert_allclose(found, array, atol=1e-5)
+
+    def test_a_running_normalizer_is_not_taken_for_accumulation(self):
+        weights, normalizer = [np.zeros(X.shape[1])], 100.0
+
+        def update(gradient, _step):
+            weights[0] -= 0.3 * gradient[0]
+
+        with Elastic(weights, update, **QUIET) as run:
+            for x in run.batches(X + 1, batch=BATCH, micro_batch=4, epochs=20):
+                normalizer = 0.9 * normalizer + 0.1 * len(x)
+                run.step(None, [(weights[0] - x).sum(0) / normalizer])
+        np.testing.assert_allclose(weights[0], X.mean(0) + 1, atol=0.5)
 
     def test_own_steps_are_those_of_a_plain_loop(self):
         for style, dtype in itertools.product(STYLES, (np.float32, np.float64)):
@@ -463,6 +476,24 @@ class Rounds(Case):
         found = self.in_group(shares_gradients, [InPlace(seed=1), InPlace(seed=2)])
         alone = [shares_gradients(InPlace(seed=seed)) for seed in (1, 2)]
         self.assert_same(found, min(alone, key=lambda weights: np.abs(weights[0] - found[0]).max()))
+
+    def test_a_state_that_is_asked_for_early_includes_the_code_before_the_loop(self):
+        def slow_host(**options):
+            advance = Session.advance
+
+            def advance_late(session):
+                time.sleep(0.5)  # The other member's request is then there when joining ends.
+                Session.advance = advance
+                advance(session)
+
+            Session.advance = advance_late
+            return shares_gradients(InPlace(seed=1), **options)
+
+        address = self.coordinator(2)
+        host = Child(self, slow_host, join=address, environment={"GRADWIRE_IS_HOST": "1"})
+        other = Child(self, shares_gradients, InPlace(seed=2), join=address)
+        for member in (host, other):
+            self.assert_same(member.result(), shares_gradients(InPlace(seed=1)))
 
     def test_averages_end_near_plain_loops(self):
         """The rounds follow the clock, and an adaptive rule moves less far on a part of the batch."""

@@ -86,6 +86,29 @@ class Resuming(Case):
                 Path("saved/micro-batch.json").unlink()
                 self.assertLess(train(checkpoint="saved", loop=loop)[1], train(loop=loop)[1])
 
+    def test_a_checkpoint_that_no_micro_batch_has_followed_is_checked(self):
+        def fail(run):
+            if run.steps == 22:
+                raise KeyError
+
+        def interrupt(epoch):
+            if epoch == 1:
+                signal.raise_signal(signal.SIGINT)
+
+        def scale(run, x):
+            return x * (1 + run.steps % 2)
+
+        for error, ending in ((KeyError, {"after": fail}), (Stopped, {"between": interrupt})):
+            with self.subTest(error=error):
+                self.assertRaises(error, train, checkpoint="saved", before=scale, **ending)
+                saved = files()
+                self.assertRaisesRegex(
+                    MismatchError, OTHER_FUNCTION, train, checkpoint="saved", before=scale, penalty=5.0
+                )
+                self.assertEqual(files(), saved)
+                self.assert_same(train(checkpoint="saved", before=scale)[0], train(before=scale)[0])
+                self.assertEqual(os.listdir("saved"), ["final.safetensors"])
+
     def test_a_step_of_the_scripts_own_is_compared_by_its_loss(self):
         self.stop(after=interrupt_at(6), has_own_step=True)
         with self.assertRaisesRegex(MismatchError, "its loss is"):
@@ -142,13 +165,13 @@ class Resuming(Case):
         self.assertRaisesRegex(InputError, "micro-batch.json: it is damaged", train, checkpoint="saved")
 
     def test_an_error_that_interrupts_a_change_leaves_an_earlier_step(self):
-        def run_script(fails_at=None, **options):
+        def run_script(fails_at=None, fail=None, **options):
             weights, velocities = [np.zeros(4)], [np.zeros(4)]
 
             def update(gradient, step):
                 velocities[0] += gradient[0]
                 if step == fails_at:
-                    raise MemoryError
+                    fail()
                 weights[0] -= 0.01 * velocities[0]
 
             with Elastic(weights, update, state=velocities, seed=0, progress=False, **options) as run:
@@ -156,9 +179,17 @@ class Resuming(Case):
                     run.step(None, [x.T @ (x @ weights[0] - y) / len(x)])
             return weights
 
-        self.assertRaises(MemoryError, run_script, 9, checkpoint="saved")
-        self.assertRegex(self.log.getvalue(), r"an earlier step is saved as \S+/step-[1-9].safetensors")
-        self.assert_same(run_script(checkpoint="saved"), run_script(checkpoint=False))
+        def run_out():
+            raise MemoryError
+
+        def interrupt_twice():
+            signal.raise_signal(signal.SIGINT)
+            signal.raise_signal(signal.SIGINT)
+
+        for error, fail in ((MemoryError, run_out), (Stopped, interrupt_twice)):
+            self.assertRaises(error, run_script, 9, fail, checkpoint="saved")
+            self.assertRegex(self.log.getvalue().splitlines()[-1], r"earlier step is saved as \S+/step-[1-9].safetens")
+            self.assert_same(run_script(checkpoint="saved"), run_script(checkpoint=False))
 
 
 class Joining(Case):

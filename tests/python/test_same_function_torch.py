@@ -71,6 +71,17 @@ class SameFunction(GroupCase):
                     noisy((2, 0, 1), **options).result()
                 assert_close(noisy(**options).result(), whole, rtol=0, atol=0)
 
+    def test_a_checkpoint_after_an_error_is_checked(self):
+        def fail(run):
+            if run.steps == 30:
+                raise KeyError
+
+        options = {"checkpoint": "saved", "micro_batch": None, "has_noise": True}
+        self.assertRaises(KeyError, Child(self, train, each=fail, **options).result)
+        self.assertRaisesRegex(MismatchError, OTHER_FUNCTION, Child(self, train, (2, 0, 1), **options).result)
+        resumed = Child(self, train, join=self.coordinator(1), **options).result()
+        assert_close(resumed, Child(self, train, **options | {"checkpoint": False}).result(), rtol=0, atol=0)
+
     def test_a_newcomer_with_other_labels_is_refused_and_changes_nothing(self):
         options = {"join": self.coordinator(1), "micro_batch": None}
         host = Child(self, train, each=wait_for_newcomer, **options)

@@ -343,6 +343,20 @@ class Changes(GroupCase):
         self.assertIn("count=", raised.exception.__notes__[-1])
 
     @forked
+    def test_the_trial_leaves_the_scripts_state_as_it_was(self):
+        def centered(**loop):
+            model, center = network(), torch.zeros(4)
+            optimizer = torch.optim.SGD(model.parameters(), 0.1)
+            with Elastic(model, optimizer, state={"center": center}, checkpoint=False, seed=0) as run:
+                for x, y in run.batches(TABLE, batch=24, **loop):
+                    outputs = model(x)
+                    functional.mse_loss(outputs - center, y).sqrt().backward()
+                    center.lerp_(outputs.detach().mean(0), 0.1)
+                    run.step()
+            return [model.state_dict(), center]
+
+        torch.testing.assert_close(centered(micro_batch=8), centered(), rtol=0, atol=0)
+
     def test_a_resumed_run_keeps_its_verdict_unless_it_gets_counts(self):
         def stop(run):
             if run.steps == 2:

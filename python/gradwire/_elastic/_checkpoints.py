@@ -2,7 +2,8 @@
 """A directory with the newest checkpoint of one run. Members may share it.
 
 A checkpoint is step-N.safetensors. A step-N.pt beside it is a copy for scripts that use torch.load, and a run resumes
-from that only if the original is missing. micro-batch.json has a result that the resumed script must reproduce.
+from that only if the original is missing. micro-batch.json has a result that the resumed script must reproduce. If
+that is from an earlier step, micro-batch.safetensors has its state.
 """
 
 import atexit
@@ -30,6 +31,7 @@ from ._spare import Spare
 _COST_RATIO = 100  # of the time between checkpoints to the time that one takes
 _ALWAYS_COPIED_BYTES = 16 << 20  # a larger checkpoint gets its .pt copy only when the member leaves
 FINAL, REFERENCE = "final", "micro-batch.json"
+_REFERENCE_STATE = f"micro-batch{STORED}"
 STEP = re.compile(r"step-(\d+)\.(pt|safetensors)(\.\w+\.partial)?")
 RETIRED = "finished-"  # before the name of a checkpoint whose run another member has saved
 
@@ -171,14 +173,41 @@ class Checkpoints:
             reason = error.strerror if isinstance(error, OSError) else "it is damaged"
             raise InputError(f"cannot read {path}: {reason}; delete it to resume without that check") from None
 
+    def load_reference_state(self, reference: Reference) -> StateDict | None:
+        """Returns None unless it has been saved apart from the checkpoint."""
+        path = self.directory / _REFERENCE_STATE
+        if not os.path.exists(path):
+            return None
+        state = self._form.upgrade(self._form.read(path), path)
+        return state if state["step"] == reference.position.steps else None
+
+    def _write_reference(self, reference: Reference) -> None:
+        self._write_file(REFERENCE, lambda file: file.write(reference.to_text().encode()))
+
     def save_reference(self, reference: Reference) -> None:
         """Does nothing unless it belongs to the newest checkpoint. A failure is logged."""
         if reference.position.steps in [step for step, _ in self._complete()[-1:]]:
-            self._write_file(REFERENCE, lambda file: file.write(reference.to_text().encode()))
+            self._remove_reference()
+            self._write_reference(reference)
+
+    def has_reference(self) -> bool:
+        """Whether the newest checkpoint has its own result, or there is no checkpoint that needs one."""
+        with contextlib.suppress(InputError):
+            reference, files = self.load_reference(), self._complete()
+            return not files or bool(reference and reference.position.steps == files[-1][0])
+        return False
+
+    def save_spare_reference(self) -> None:
+        """For a checkpoint that will get no result of its own."""
+        if self.spare.reference:
+            self._remove_reference()
+            if self._write_file(_REFERENCE_STATE, self.spare.copy_to):
+                self._write_reference(self.spare.reference)
 
     def _remove_reference(self) -> None:
-        with contextlib.suppress(OSError):
-            (self.directory / REFERENCE).unlink()
+        for name in (REFERENCE, _REFERENCE_STATE):
+            with contextlib.suppress(OSError):
+                (self.directory / name).unlink()
 
     def _copies(self) -> list[Path]:
         paths = [path for _, path in self._complete()]
@@ -237,12 +266,16 @@ class Checkpoints:
         """A failure is logged, and leaves the previous checkpoint in place."""
         return self._save(state["step"], lambda file: self._form.write(self._completed(state), file))
 
-    def keep_spare(self, capture: Callable[[], StateDict | None]) -> None:
-        self.spare.renew(capture, self._form.size, lambda state, file: self._form.write(self._completed(state), file))
+    def keep_spare(self, loop: int, capture: Callable[[], StateDict | None]) -> None:
+        form = self._form
+        self.spare.renew(loop, capture, form.size, lambda state, file: form.write(self._completed(state), file))
 
     def save_spare(self) -> Path | None:
         """Returns None unless it is newer than the checkpoint, and has been written."""
-        return self._save(self.spare.step, self.spare.copy_to) if self.is_needed(self.spare.step) else None
+        path = self._save(self.spare.step, self.spare.copy_to) if self.is_needed(self.spare.step) else None
+        if path and self.spare.reference:
+            self.save_reference(self.spare.reference)
+        return path
 
     def copy_newest(self, *, is_leaving: bool) -> None:
         """Writes the .pt copy of the newest checkpoint, unless that would hold up training. A failure is logged."""

@@ -80,11 +80,9 @@ class Checks:
         yield from self._body(samples, seed, keeps=True)
         self.close()
 
-    def _reproduce(self, expected: Reference) -> Iterator[Any]:
+    def _reproduce(self, expected: Reference, *, uses_agreed: bool = True) -> Iterator[Any]:
         """A generator in the script's state advances from body to body, and so shows its spread."""
-        if self._session.loops.differs_from_saved():
-            return
-        self._open()
+        self._open(uses_agreed=uses_agreed)
         own: list[Result] = []
         while not own or (miss := expected.find_miss(own)):
             if len(own) == REPETITIONS:
@@ -97,13 +95,21 @@ class Checks:
         self._session.restore_again()
         self._session.note_check()
 
+    def _reproduce_if_expected(self) -> Iterator[Any]:
+        expected = self._references.expected_at(self._session.weights_position())
+        if expected and not self._session.loops.differs_from_saved():
+            yield from self._reproduce(expected)
+
     def before_loop(self) -> Iterator[Any]:
         """Comes before the loop's first task."""
         session, references = self._session, self._references
-        if session.loops.behind or not (references.is_used and session.is_in_group):
+        if session.loops.behind or not references.is_used:
             return
-        if expected := references.expected_at(session.weights_position()):
-            yield from self._reproduce(expected)
+        if earlier := session.go_back_for_check():
+            yield from self._reproduce(earlier, uses_agreed=False)
+        if not session.is_in_group:
+            return
+        yield from self._reproduce_if_expected()
         if references.owes_attachment and not session.loops.saved_pass() and not session.status().is_stopped:
             references.owes_attachment, weights_hash = False, session.hash_weights()
             yield from self._provide(uses_agreed=False)
@@ -121,8 +127,7 @@ class Checks:
             with session.agreed_weights():
                 data, weights_hash = ctypes.string_at(task.state, task.state_len), session.hash_weights()
             self._references.receive(Reference.from_attachment(data, position, weights_hash), None)
-        if expected := self._references.expected_at(position):
-            yield from self._reproduce(expected)
+        yield from self._reproduce_if_expected()
 
     @property
     def is_due_for_checkpoint(self) -> bool:

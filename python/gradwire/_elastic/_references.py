@@ -3,7 +3,7 @@
 
 DESIGN: a process reproduces one result before any gradient of its own is used. It gets that in one of three ways:
 
-- Beside a checkpoint lies the result of the next micro-batch that was computed.
+- Beside a checkpoint lies the result of the next micro-batch that was computed, or else that of the spare.
 - A state for a peer includes one, for which the donor's loop runs an extra body.
 - A state from outside a loop can have none. Its donor then attaches one when it opens the next loop, as the main member
   does for the first.

@@ -150,6 +150,8 @@ class BaseElastic(abc.ABC, Generic[_Session]):
     @property
     def steps(self) -> int:
         """Steps that the group has completed. In local mode it advances by whole rounds; see `every`."""
+        if self._session and self._session.earlier_steps:
+            return self._session.earlier_steps
         steps = int(self._status().steps)
         return self._session.loops.steps_here(steps) if self._session else steps
 

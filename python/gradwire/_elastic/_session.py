@@ -53,7 +53,9 @@ class BaseSession(abc.ABC, Generic[_Held]):
         self.references = References(is_used=False)
         self.awaits_check = False  # the task needs `Checks.for_task`
         self._is_saving = False  # It is a SAVE, which has not been carried out.
-        self._resumed: tuple[StateDict, Origin] | None = None  # alone, the loop's first state, until its check
+        self._resumed: tuple[StateDict, Origin] | None = None  # the loop's first state, if a check may change that
+        self._earlier: tuple[Reference, StateDict] | None = None  # a checkpoint's result, if it has its own state
+        self.earlier_steps: int | None = None  # while the model has that state
         self._checked_updates = 0  # when a checkpoint was last considered
         self._needs_barrier = False
         self._realignments = 0  # that have been explained
@@ -245,7 +247,7 @@ class BaseSession(abc.ABC, Generic[_Held]):
             progress = self._progress_in(saved)
             options.progress, options.progress_len = progress, len(progress)
             if self.references.is_used:
-                self.references.receive(self.checkpoints.load_reference(), self.checkpoints.resumed)
+                self._load_reference(self.checkpoints, saved["step"])
             log(self.checkpoints.describe_resumption())
         if self._placement.address:
             options.state_hash = self._hash_state()
@@ -312,8 +314,9 @@ class BaseSession(abc.ABC, Generic[_Held]):
 
     def _is_state_sound(self, error: BaseException) -> bool:
         if self._is_torn:
-            if isinstance(error, Exception) and not isinstance(error, Error):
-                self._save_spare("the error has interrupted a change of the weights")
+            if not isinstance(error, Error):
+                cause = "error" if isinstance(error, Exception) else "signal"
+                self._save_spare(f"the {cause} has interrupted a change of the weights")
             return False
         reason = self._changed_part()
         if not reason and self.status().is_in_doubt:
@@ -347,6 +350,8 @@ class BaseSession(abc.ABC, Generic[_Held]):
             self.close()
         if state:
             self._save_last(state)
+        if self.checkpoints and is_sound and not self.checkpoints.has_reference():
+            self.checkpoints.save_spare_reference()
         if hands_over:
             with contextlib.suppress(Error, Stopped):  # the library's tasks end with one
                 self.advance()
@@ -385,6 +390,26 @@ class BaseSession(abc.ABC, Generic[_Held]):
         reference = self.references.add(self.weights_position(), samples, seed, result)
         if self.checkpoints and reference.position.steps > 0:
             self.checkpoints.save_reference(reference)
+            if reference.position.steps == self.checkpoints.spare.step:
+                self.checkpoints.spare.reference = reference
+
+    def _load_reference(self, checkpoints: Checkpoints, step: int) -> None:
+        reference = checkpoints.load_reference()
+        self.references.receive(reference, checkpoints.resumed)
+        if reference and reference.position.steps < step and (state := checkpoints.load_reference_state(reference)):
+            self._earlier = reference, state
+
+    def go_back_for_check(self) -> Reference | None:
+        """At the start of a loop, takes the earlier state of a checkpoint's result. `restore_again` must follow."""
+        earlier, self._earlier = self._earlier, None
+        if not (earlier and self._resumed):
+            return None
+        reference, state = earlier
+        with self._signals:
+            self._is_torn = True
+            self._restore(state, self._resumed[1], state["step"])
+            self.loops.behind, self.earlier_steps, self._is_torn = self._resumed, state["step"], False
+        return reference
 
     def _capture_reference(self) -> StateDict:
         """For a SAVE task."""
@@ -398,7 +423,7 @@ class BaseSession(abc.ABC, Generic[_Held]):
             self.references.receive(Reference.from_text(state[_REFERENCE]) if _REFERENCE in state else None, None)
         except ValueError as error:
             raise InputError(f"cannot take the group's state: {error}") from None
-        self.references.owes_attachment = False
+        self.references.owes_attachment, self._earlier = False, None
         self.drop_spare()
 
     def _needs_check(self) -> bool:
@@ -444,7 +469,7 @@ class BaseSession(abc.ABC, Generic[_Held]):
         with self._signals:
             self._is_torn = True
             self._restore(*self.loops.behind, self.status().steps)
-            self.loops.behind = None
+            self.loops.behind = self.earlier_steps = None
             if agreed := self.member.progress()[1]:
                 self._read_weights(agreed)
             self._is_torn = False
@@ -475,7 +500,9 @@ class BaseSession(abc.ABC, Generic[_Held]):
             self._before_loop()
             if not self.loops.behind:
                 self.references.forget()
-            has_check = not self.is_in_group and self.references.expected_at(self.weights_position())
+            position = self.weights_position()
+            has_earlier = self._earlier and self._earlier[0].position[:2] == (position.run, position.loop)
+            has_check = has_earlier or (not self.is_in_group and self.references.expected_at(position))
             self._resumed = self.loops.behind if has_check else None
             self.rewind()
             self._held = None
@@ -519,9 +546,10 @@ class BaseSession(abc.ABC, Generic[_Held]):
         if checkpoints.timer.is_due():
             self._write_checkpoint(checkpoints)
             checkpoints.timer.postpone(time.monotonic() - start)
-        elif checkpoints.spare.is_due():
+        elif checkpoints.spare.is_due(loop := self.loops.next_pass) and self.status().passes == loop:
             with self._signals:
-                checkpoints.keep_spare(self._capture_if_new)
+                checkpoints.keep_spare(loop, self._capture_if_new)
+            self.references.is_wanted |= self.references.is_used and checkpoints.spare.step > 0
 
     def _save_checkpoint(self, state: StateDict) -> Path | None:
         assert self.checkpoints

@@ -212,7 +212,7 @@ def _first_difference(first: Entries, second: Entries) -> str | None:
 
 
 def check_accumulation(gradients: list[Array]) -> None:
-    """Takes those of three equal bodies. A buffer that each adds to looks like noise, but grows steadily."""
+    """Takes those of three bodies, of which the last two are equal. Each of those adds the same to a buffer."""
     first, second = np.diff(gradients, axis=0)
     if np.linalg.norm(second - first) < _STEADY_GROWTH * np.linalg.norm(first):
         raise InputError(

@@ -372,7 +372,8 @@ class Elastic(BaseElastic[Session]):
         if not isinstance(session.verdicts.get(loop.place), str):
             yield from trial.runs()
         if trial.is_random and not trial.fitting:
-            yield from [Run(list(range(sum(trial.parts))), 0, 0)] * 3
+            rows = list(range(sum(trial.parts)))
+            yield from [Run([0] * len(rows), 0, 0), Run(rows, 0, 0), Run(rows, 0, 0)]
             check_accumulation([np.concatenate(body.gradient) for body in trial.bodies[-3:]])
 
     def _conclude(self, trial: Trial, session: Session, loop: _Loop) -> None:

@@ -4,7 +4,7 @@ import contextlib
 import json
 import math
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import torch
@@ -194,17 +194,25 @@ class Session(BaseSession[Held]):
                 copy_into(tensor.detach(), agreed[id(tensor)])
             yield
 
-    @contextlib.contextmanager
-    def undoing(self, *, ends_at_step: bool) -> Iterator[None]:
+    def keep_objects(self) -> Callable[[], None]:
+        """Returns what brings those in `state` back to their present contents."""
         script = self.replica.script
         contents = script.contents(script.objects)
         before, objects = fingerprint_of(contents), set_aside(contents)
-        with contextlib.nullcontext() if ends_at_step else self._keeping_weights():
-            try:
-                yield
-            finally:
-                if fingerprint_of(script.contents(script.objects)) != before:
-                    self.replica.state.load_script_objects(objects)
+
+        def restore() -> None:
+            if fingerprint_of(script.contents(script.objects)) != before:
+                self.replica.state.load_script_objects(objects)
+
+        return restore
+
+    @contextlib.contextmanager
+    def undoing(self, *, ends_at_step: bool) -> Iterator[None]:
+        with contextlib.ExitStack() as undo:
+            undo.callback(self.keep_objects())
+            if not ends_at_step:
+                undo.enter_context(self._keeping_weights())
+            yield
 
     def hash_weights(self) -> int:
         return self.replica.weights.hash()
