@@ -88,7 +88,6 @@ static void set_defaults(struct config *config)
                   .reduce = "auto",
                   .codec = "f32",
                   .topk = 0.01,
-                  .check_topk = true,
                   .inner_state = "reset",
                   .outer_lr = 1,
                   .servers = 1,
@@ -440,6 +439,7 @@ static int check_together(const struct config_reading *r, const json_t *root)
     fill_local(train, root);
     r->config->cluster.has_wait = config_lookup(root, "cluster.wait_s") != NULL;
     r->config->open.warmup = needs_warmup(train) && !config_lookup(root, "train.optimizer.warmup");
+    r->config->open.topk = strcmp(train->codec, "topk") == 0 && !config_lookup(root, "train.topk");
     if (check_meaning(r, root) || check_augment(r, root) ||
         config_check_strategy(r, config_lookup(root, "train.workers") != NULL) ||
         check_preprocessing(r, root) || (config_is_federated(train) && fill_federated(r, root)))

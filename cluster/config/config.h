@@ -76,8 +76,7 @@ struct config_train {
     bool outer_nesterov, overlap;      /* false */
     char inner_state[CONFIG_NAME_MAX]; /* "reset" */
     char codec[CONFIG_NAME_MAX];       /* "f32"; strategy auto: "auto" */
-    double topk;                       /* 0.01 */
-    bool check_topk;                   /* refuse a run that is too short for it; true */
+    double topk;                       /* 0.01, or what the run needs with the codec topk */
     uint32_t servers, staleness;       /* 1, 3 */
     uint32_t switch_window;            /* 200 */
     double switch_threshold;           /* 0.01 */
@@ -188,6 +187,7 @@ struct config_open {
     bool drop_last; /* only in a model with batch_norm */
     bool warmup;    /* only with several local workers of Adam or RMSProp */
     bool workers;   /* batch_norm may need fewer */
+    bool topk;      /* only with that codec */
 
     /* These have fixed defaults, but a checkpoint needs the values of its own run. */
     bool words, csv_check, layout, errors_missing;

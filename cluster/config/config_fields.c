@@ -89,7 +89,6 @@ const struct config_field config_fields[CONFIG_FIELDS] = {
     {FIELD("train.codec", FIELD_ONE, train.codec), .choices = CONFIG_CODECS},
     {FIELD("train.topk", FIELD_REAL, train.topk), .high = 1, .low_open = true,
      BY("train.codec", "auto"), .is_sparse = true},
-    {FIELD("train.check_topk", FIELD_BOOL, train.check_topk), BY("train.codec", "topk")},
     {FIELD("train.reduce", FIELD_ONE, train.reduce), .choices = CONFIG_REDUCTIONS},
     {FIELD("train.epochs", FIELD_U32, train.epochs), .low = 1, .high = 1e6},
     {FIELD("train.batch", FIELD_U32, train.batch), .low = 1, .high = 1048576},

@@ -9,7 +9,7 @@
 
 #include <cluster/config/config.h>
 
-enum { CONFIG_KEY_MAX = 128, CONFIG_PROBLEM_MAX = 768, CONFIG_FIELDS = 122 };
+enum { CONFIG_KEY_MAX = 128, CONFIG_PROBLEM_MAX = 768, CONFIG_FIELDS = 121 };
 
 enum field_type {
     FIELD_U32,

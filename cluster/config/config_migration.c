@@ -212,6 +212,8 @@ static int keep_local_steps(const struct config_reading *r, json_t *root)
 
 int config_migration_upgrade(const struct config_reading *r, json_t *root, uint32_t format)
 {
+    /* Release 0.10.0 stored this key, which only allowed a run to start. */
+    json_object_del(json_object_get(root, "train"), "check_topk");
     if (format <= 1 && upgrade_from_1(r, root) < 0)
         return -1;
     if (format <= 3 && rename_fast_math(r, root) < 0)

@@ -118,5 +118,6 @@ void config_take_open(struct config *config, const struct config *stored)
         (struct config_open){.standardize = config->open.standardize && left_to_sites.standardize,
                              .drop_last = config->open.drop_last && left_to_sites.drop_last,
                              .warmup = config->open.warmup,
-                             .workers = config->open.workers};
+                             .workers = config->open.workers,
+                             .topk = config->open.topk};
 }

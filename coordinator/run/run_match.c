@@ -67,6 +67,8 @@ static enum run_match compare_configs(struct config *wanted, const struct config
     config_take_open(wanted, saved);
     if (wanted->open.warmup)
         wanted->train.warmup = saved->train.warmup;
+    if (wanted->open.topk)
+        wanted->train.topk = saved->train.topk;
     if (wanted->open.workers && saved->train.workers > 0 &&
         saved->train.workers < wanted->train.workers && strstr(wanted->model, "\"batch_norm\""))
         wanted->train.workers = saved->train.workers;

@@ -80,7 +80,8 @@ void data_defaults_follow_weights(struct config *config, const char *weights,
             text_format(data->image.background, CONFIG_NAME_MAX, "%s",
                         backgrounds[settings.pixels.background]);
     }
-    config->open = (struct config_open){.drop_last = open.drop_last, .warmup = open.warmup};
+    config->open =
+        (struct config_open){.drop_last = open.drop_last, .warmup = open.warmup, .topk = open.topk};
 }
 
 void data_defaults_follow_model(struct config *config, const struct nn_model *model)

@@ -70,7 +70,7 @@ static const struct bad_config bad_configs[] = {
      "requires a table (allowed: with table)"},
     {10, "\"trian\": { /*", NULL, 10, "trian", "closest match is train "},
     {12, "\"epoch\": 1,", NULL, 12, "train.epoch",
-     "closest match is train.epochs (allowed: strategy, codec, topk, check_topk, reduce, epochs, "
+     "closest match is train.epochs (allowed: strategy, codec, topk, reduce, epochs, "
      "batch, leaf, seed, init, new_head, freeze, class_weights, "
      "drop_last, checkpoint_every, checkpoint_every_s, checkpoint_keep, optimizer, stop, "
      "sync_every, workers, "
@@ -78,7 +78,7 @@ static const struct bad_config bad_configs[] = {
     {12, "\"epcohs\": 1,", NULL, 12, "train.epcohs", "closest match is train.epochs"},
     {12, "\"Epochs\": 1,", NULL, 12, "train.Epochs", "closest match is train.epochs"},
     {13, "\"batch_size\": 64,", NULL, 13, "train.batch_size",
-     "allowed: strategy, codec, topk, check_topk, reduce, epochs, batch"},
+     "allowed: strategy, codec, topk, reduce, epochs, batch"},
     {13, "\"bach\": 64,", NULL, 13, "train.bach", "closest match is train.batch"},
     {14, "\"leafs\": 64,", NULL, 14, "train.leafs", "closest match is train.leaf"},
     {15, "\"sead\": 64,", NULL, 15, "train.sead", "closest match is train.seed"},

@@ -89,7 +89,8 @@ EVENTS = {"run", "listening", "joining", "joined", "evaluated", "checkpoint", "a
 
 def arguments(variant):
     name, *settings = variant.split()
-    settings += ["check_topk=false"] * ("codec=topk" in settings)  # These runs are too short for it.
+    if "codec=topk" in settings and " topk=" not in variant:
+        settings.append("topk=0.01")  # Such short runs would choose a larger one.
     return " ".join([f"0.2.0/configs/{name}.json", *(f"--set train.{setting}" for setting in settings)])
 
 

@@ -87,7 +87,7 @@ def sync() -> None:
 def strategies() -> None:
     check_strategy(1, strategy="local", workers=3, sync_every=2, inner_state="reset")
     check_strategy(1, strategy="local", workers=2, optimizer=ADAM, **DILOCO)
-    check_strategy(1, codec="topk", check_topk=False, workers=2)
+    check_strategy(1, codec="topk", topk=0.01, workers=2)
     check_strategy(0, strategy="async", workers=1)
 
 

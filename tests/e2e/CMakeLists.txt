@@ -139,7 +139,7 @@ foreach(case nohup cpu_quota renamed_directory)
   gradwire_script_test(NAME e2e_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/environment.py ${case})
 endforeach()
-foreach(case codecs worker_state_survives one_worker_is_sync server_dies stale_gradients
+foreach(case codecs chosen_fraction worker_state_survives one_worker_is_sync server_dies stale_gradients
     defaults_of_workers strategies_keep_the_accuracy stop_resume_replay auto_keeps_the_accuracy refusals)
   gradwire_script_test(NAME e2e_strategies_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/strategies.py ${case})

@@ -12,7 +12,7 @@ from checkpoints import ADAM, check_whole, checkpoints, resume, stop
 from gradwire import ALL_NODES, Place, check, finish, main, node_rows, one_line, steps_done
 
 ADAM_FOR_FOUR = ADAM | {"lr": 0.001}  # With a higher rate, parameter servers have fewer workers.
-TOPK = {"codec": "topk", "topk": 0.1, "check_topk": False}
+TOPK = {"codec": "topk", "topk": 0.1}
 DILOCO = {"strategy": "local", "workers": 3, "sync_every": 2, "inner_state": "keep", "overlap": True,
           "codec": "int8", "outer": {"lr": 0.7, "momentum": 0.5, "nesterov": True}}
 
@@ -45,7 +45,7 @@ def codecs():
         place.write()
         vector = 4 * (101 * 48 + 4 * 48 + 49 * 5)
         for codec, ratio in (("bf16", 1.9), ("f16", 1.9), ("int8", 3.5), ("topk", 15)):
-            words = sets(f"codec={codec}", "workers=2", *["check_topk=false"] * (codec == "topk"))
+            words = sets(f"codec={codec}", "workers=2", *["topk=0.01"] * (codec == "topk"))
             place.train(f"{codec}-0", "--standalone", 0, *words)
             place.train(codec, "--standalone", 2, "--impair", "loss=3%", *ALL_NODES, *words)
             check_whole(place, codec, f"{codec}-0")
@@ -56,6 +56,27 @@ def codecs():
             check(summary["test_accuracy"] > 0.9, f"{summary}")
             logged = sum(step["seconds"] for step in place.steps(codec))
             check(summary["seconds"] >= logged - 0.001, f"the summary leaves out steps: {logged}, {summary}")
+
+
+def chosen_fraction():
+    """topk stores the fraction that it chooses, and keeps one that is stated."""
+    with Place(epochs=4, codec="topk", optimizer={"name": "sgd"}) as place:
+        def stored(out):
+            return json.loads((place.path / out / "config.json").read_text())["train"]["topk"]
+
+        log = place.train("chosen", "--standalone", 0)[1]
+        check(0.01 < stored("chosen") < 1 and f"train.topk is {stored('chosen'):g}," in log, log)
+        place.train("nodes", "--standalone", 2, *ALL_NODES)
+        check_whole(place, "nodes", "chosen")
+        log = place.train("stated", "--standalone", 0, *sets("topk=0.01"))[1]
+        check(stored("stated") == 0.01 and "a train.topk of 0.01 may lose accuracy" in log, log)
+
+        # Release 0.10.0 stored this fraction for a command that gave none, and a further key.
+        run = place.coordinator("train", "run.json", "--out", "old", "--standalone", 0, *sets("topk=0.01"), paced=True)
+        steps_done(place, "old", 3)
+        stop(run)
+        place.train("old", "--resume", "--standalone", 0, *sets("check_topk=false"))
+        check_whole(place, "old", "stated")
 
 
 def worker_state_survives():
@@ -206,7 +227,6 @@ def refusals():
                 (["sync_every=auto"], "train.sync_every: does not apply"),
                 (["strategy=auto", "workers=2"], "train.workers: does not apply to train.strategy auto"),
                 (["strategy=ssp", "overlap=true"], "train.overlap: does not apply"),
-                (["codec=topk"], "train.codec: .*would lose accuracy; use int8, or --set train.topk=1;"),
                 (["codec=int8", "topk=0.1"], "train.topk: does not apply to train.codec int8"),
                 (["strategy=ssp", "reduce=ring"], "train.reduce: ring cannot be combined with this train.strategy"),
                 (["codec=int8", "batch=2000", "workers=1025"], "train.workers: .*at most 1024 with train.codec"),
@@ -226,6 +246,7 @@ def refusals():
 
 
 if __name__ == "__main__":
-    main({case.__name__: case for case in (codecs, worker_state_survives, one_worker_is_sync, server_dies,
-                                           stale_gradients, defaults_of_workers, strategies_keep_the_accuracy,
-                                           stop_resume_replay, auto_keeps_the_accuracy, refusals)})
+    main({case.__name__: case for case in (codecs, chosen_fraction, worker_state_survives, one_worker_is_sync,
+                                           server_dies, stale_gradients, defaults_of_workers,
+                                           strategies_keep_the_accuracy, stop_resume_replay, auto_keeps_the_accuracy,
+                                           refusals)})

@@ -8,7 +8,6 @@ gives the same result.
 
 import json
 import random
-import re
 import statistics
 
 import numpy as np
@@ -60,12 +59,6 @@ def accuracy(place, **keys):
     return 100 * place.summary(out)["test_accuracy"]
 
 
-def least_topk(place, **keys):
-    """The refusal of a tiny fraction names the least that is accepted."""
-    said = finish(start(place, topk=1e-6, **keys)[1], 2)[1]
-    return float(re.search(r"--set train.topk=([\d.]+)", said)[1])
-
-
 def check_close_to_sync(place, case, wanted, **keys):
     losses = [wanted - accuracy(place, **keys)]
     # With a constant rate, a single step can change the accuracy by a few points. A mean shows the strategy.
@@ -110,8 +103,6 @@ def check_seed(seed):
         wanted = accuracy(place)
         for chosen in STRATEGIES:
             keys = chosen | ({} if chosen["strategy"] == "auto" else {"workers": rng.choice((2, 4, 4, 8))})
-            if "codec" in keys:
-                keys["topk"] = least_topk(place, **keys)
             check_close_to_sync(place, f"seed {seed}, {rows} rows", wanted, **keys)
 
 

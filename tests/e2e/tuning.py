@@ -54,7 +54,7 @@ def check_frozen(path, start):
 
 def same_weights_on_nodes():
     trained_bytes = 4 * (8 * (WIDE + 1) + CLASSES * 9)
-    for keys in ({}, DILOCO, {"codec": "topk", "topk": 0.1, "check_topk": False, "workers": 2}):
+    for keys in ({}, DILOCO, {"codec": "topk", "topk": 0.1, "workers": 2}):
         place, start = tuned_place(**keys)
         with place:
             place.train("one", "--standalone", 0)
