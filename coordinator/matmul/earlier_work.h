@@ -29,7 +29,8 @@ struct earlier_work {
     /* The plan is intact, and the journal has nothing but one record for each tile. */
     bool is_tidy;
     bool has_damaged_journal;
-    const char *obstacle; /* NULL, or why the directory's work is not for this run */
+    const char *obstacle;  /* NULL, or why the directory's work is not for this run */
+    bool has_former_order; /* that is the obstacle, so no command of this release resumes it */
 };
 
 /* After kernel_open.  Without tiles to resume, it plans a fresh run.  It may be repeated for a

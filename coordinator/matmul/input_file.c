@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/matmul/input_file.h>
 
-#include <coordinator/matmul/records/id_column.h>
 #include <coordinator/matmul/records/id_repeats.h>
 #include <coordinator/matmul/records/id_warnings.h>
+#include <coordinator/matmul/records/shard_order.h>
+#include <nn/internal/suspects.h>
 #include <nn/shares.h>
 
 #include <errno.h>
@@ -443,6 +444,35 @@ bool input_file_has_new_permissions(const struct input_file *file, struct input_
 
     return own.hash != 0 && own.hash == stamp.hash && own_access.inodes == access.inodes &&
            own_access.permissions != access.permissions;
+}
+
+bool input_file_open_former(struct input_file *former, const struct input_file *file)
+{
+    const struct shard_list *list = &file->source.list;
+    struct shard *shards = calloc(list->count, sizeof *shards);
+    bool differs = false;
+
+    *former = (struct input_file){.path = file->path,
+                                  .failure = file->failure,
+                                  .source.list = {.shards = shards, .count = list->count},
+                                  .fd = -1,
+                                  .watch_fd = -1};
+    if (!shards)
+        return input_lack_memory(&file->source.request);
+    memcpy(shards, list->shards, list->count * sizeof *shards);
+    shard_order_sort_former(shards, list->count);
+    for (size_t i = 0; i < list->count; i++) {
+        differs |= shards[i].path != list->shards[i].path;
+        shards[i].start = former->source.list.len;
+        former->source.list.len += (uint64_t)shards[i].opened.st_size;
+    }
+    return differs && input_file_sample(former);
+}
+
+void input_file_close_former(struct input_file *former)
+{
+    free(former->source.list.shards);
+    free(former->samples);
 }
 
 /* ---------- views ---------- */

@@ -74,6 +74,12 @@ bool input_file_has_stamp(const struct input_file *file, struct input_stamp stam
 bool input_file_has_new_permissions(const struct input_file *file, struct input_stamp stamp,
                                     struct input_access access);
 
+/* Describes the file with its shards in the former order of shard_order.h, only for the functions
+ * above that identify it.  It borrows from the file.  false: the order is the same, or the failure
+ * is set.  Close it in either case. */
+bool input_file_open_former(struct input_file *former, const struct input_file *file);
+void input_file_close_former(struct input_file *former);
+
 /* An arrangement of the file's elements as a matrix.  A step is the number of elements from one
  * row or column to the next in the file, and is 0 where the file is broadcast. */
 struct input_view {

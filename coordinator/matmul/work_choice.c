@@ -16,10 +16,13 @@ static bool set_aside(struct earlier_work *work, struct product_dir *dir, uint32
             "%.200s: cannot be resumed, because %s, nor moved to %.200s: %s; move or delete it",
             dir->path, work->obstacle, dir->earlier, strerror(errno));
     }
-    text_format(text, sizeof text,
-                "moving the unfinished work to %.400s/%u, because %s; its own command will resume "
-                "it, or you can delete it",
-                dir->earlier, *number, work->obstacle);
+    const char *advice = work->has_former_order
+                             ? "releases up to 0.9.0 put 0a before 01, so its row numbers are "
+                               "wrong and you can delete it"
+                             : "its own command will resume it, or you can delete it";
+
+    text_format(text, sizeof text, "moving the unfinished work to %.400s/%u, because %s; %s",
+                dir->earlier, *number, work->obstacle, advice);
     progress_say(work->progress, text);
     return true;
 }

@@ -244,7 +244,8 @@ foreach(case resumed_twice stale_work input_changes full_disk stopped_while_prin
   gradwire_script_test(NAME e2e_matmul_${case} TIMEOUT 180 LABELS e2e long
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/matrix_files.py ${case})
 endforeach()
-foreach(case formats choices folders ids id_columns row_numbers names missing_shards python_child)
+foreach(case formats choices folders ids id_columns row_numbers names missing_shards python_child
+    reordered)
   gradwire_script_test(NAME e2e_record_files_${case} TIMEOUT 180 LABELS e2e long
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/record_files.py ${case})
 endforeach()

@@ -449,6 +449,25 @@ def resumed():
         place.said("the first input has changed")
 
 
+def reordered():
+    """Release 0.9.0 joined 0a, 01 and 02 in that order. Work with the names 0, 1 and 2 is the same as its work."""
+    with Records() as place:
+        a, b = integers(6144, 512), integers(512, 4).astype("f4")
+        place.put("b.npy", b)
+        parts, folder = np.split(a, [1000, 3000]), place.path / "a.npy"
+        for i, part in enumerate(parts):
+            place.put(f"a.npy/{i}.npy", part)
+        run = place.start_and_record()
+        run.terminate()
+        finish(run, 4)
+        journal = (place.partial / "matmul.journal").read_bytes()
+        for i, name in enumerate(("0a", "01", "02")):
+            (folder / f"{i}.npy").rename(folder / f"{name}.npy")
+        assert_equal(place.compute(), np.roll(a, -len(parts[0]), 0) @ b)
+        place.said("because the shards of the first input are now in a different order; releases up to 0.9.0")
+        assert (place.path / "c.npy.earlier/1/matmul.journal").read_bytes() == journal
+
+
 def python_child():
     """A shell script stands for the interpreter."""
     with Records() as place:
@@ -535,6 +554,7 @@ if __name__ == "__main__":
         names,
         missing_shards,
         resumed,
+        reordered,
         python_child,
         conversions,
     )

@@ -58,3 +58,8 @@ void shard_order_sort(struct shard *shards, size_t count)
     if (count > 1)
         qsort(shards, count, sizeof *shards, has_one_width ? by_bytes : by_natural_order);
 }
+
+void shard_order_sort_former(struct shard *shards, size_t count)
+{
+    qsort(shards, count, sizeof *shards, by_natural_order);
+}

@@ -10,4 +10,7 @@
  * width in all paths, and are all that differs. */
 void shard_order_sort(struct shard *shards, size_t count);
 
+/* The order of the releases up to 0.9.0, in which only decimal numbers counted. */
+void shard_order_sort_former(struct shard *shards, size_t count);
+
 #endif
