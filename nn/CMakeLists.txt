@@ -86,7 +86,7 @@ nn_sources(nn_readers readers/io array.c array_file.c encoding.c file.c file_has
   gunzip.c idx.c image.c npy.c npyhead.c npz_arrays.c safetensors.c table.c)
 nn_sources(nn_readers readers/data classes.c layout.c load.c log_factor.c schema.c
   schema_json.c unusable.c)
-nn_sources(nn_readers readers/table centering.c csv.c date_column.c dialect.c encode.c fields.c
+nn_sources(nn_readers readers/table centering.c csv.c date_column.c dialect.c encode.c extent.c fields.c
   frame.c grid.c header.c hints.c json_rows.c numbers.c origin.c profile.c selection.c settings.c
   spellings.c stray_quotes.c text_column.c totals.c vocabulary.c)
 nn_sources(nn_readers readers/loader channels.c column_sample.c folder.c image_cache.c image_list.c

@@ -260,7 +260,7 @@ class Model:
     def predict(self, x: Data, *, check_values: bool = True, device: str | None = None) -> NDArray[Any]:
         """Each sample's class, or its targets in their original units.
 
-        With `check_values=False`, a column that the model mostly cannot use gets a warning instead of an error.
+        With `check_values=False`, a recoded column or one in a different unit gets a warning instead of an error.
         """
         return self._ready().answers(x, check_values, device)
 

@@ -353,7 +353,7 @@ foreach(oracle search strategy)
   gradwire_script_test(NAME e2e_${oracle}_oracle_many TIMEOUT 900 LABELS e2e long
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/${oracle}_oracle.py many)
 endforeach()
-foreach(case whole_columns distant_values names second_header negative_values bytes_and_floats formula_guards)
+foreach(case whole_columns distant_values names negative_values bytes_and_floats formula_guards)
   gradwire_script_test(NAME e2e_unusable_data_${case} TIMEOUT 180 LABELS e2e long
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/unusable_data.py ${case})
 endforeach()

@@ -307,7 +307,7 @@ def b19_b20_bad_files():
             expect({"train": images, "test": formats["csv"]["test"]}, "data.test: its samples are .* floats")
         place.config["model"]["input"] = [100]
         expect_table(table[:5] + ["7" + table[5][1:]] + table[6:], ":6:1: '7' in column", "from 0 to 4")
-        expect_table(table[:5] + [table[5][:-2] + "x\n"], r":6:\d+: '\d*x' in column 'p99' is not a number")
+        expect_table(table[:5] + [table[5][:-2] + "9e99\n"], r":6:\d+: '\d*e99' in column 'p99' is outside")
         expect_table(table[:5] + ["1,2\n"], r":6:1: the row has 2 fields")
         expect_table(table, "no column is named 'class'", label="class")
         expect_table([line.partition(",")[0] + ",1,2\n" for line in table[1:]],

@@ -195,7 +195,7 @@ def formats():
 
 
 def cells():
-    write("t.csv", {"a": [*noise(39), "1.2x"], "b": noise(40), "y": noise(40)})
+    write("t.csv", {"a": [*noise(120), *["1.2x"] * 10], "b": noise(130), "y": noise(130)})
     for options in ("data.csv.missing=1.2x", "data.columns.categorical=a", "data.columns.drop=a"):
         follow("t.csv --target y", options.partition("=")[0], f"--set {options}", code=2)
     write("t.csv", {"grade": ["1", "2", "x"] * 20, "b": ["NA", *noise(59)], "y": noise(60)})

@@ -143,8 +143,8 @@ def workbooks():
     assert learn(workbook([[1, 2, 3, 4, 5], *texts], top=2), decimal="comma", skip_lines=2).hash == model.hash
     gaps = [*rows[:3], [None] * 4, *rows[3:]]
     assert model.predict(put("new.xlsx", workbook(gaps))) == model.predict(put("new.csv", as_csv(gaps)))
-    bad = [*rows[:9], ["1.2x", *rows[9][1:]], *rows[10:]]
-    refused(table(workbook(bad, top=2, left=27)), "cell AB11: '1.2x' in column 'glow'", shape=[5])
+    bad = [*rows[:9], ["1e99", *rows[9][1:]], *rows[10:]]
+    refused(table(workbook(bad, top=2, left=27)), "cell AB11: '1e99' in column 'glow'", shape=[5])
     unsaved = [[Cell("><f>1/0</f><v/>") if c is None and i == 0 else c for i, c in enumerate(row)] for row in rows]
     refused(table(workbook(unsaved)), "column 'glow' has formulas that were never calculated", shape=[5])
     assert "1 formula was never calculated and read as missing" in learn(workbook(unsaved), check=False).log
@@ -296,7 +296,7 @@ def json_rows():
                             (good + '{"glow": 1, "glow": 2}', "duplicate"), ("[]", "has no rows"),
                             ("{}\n{}", "no object"),
                             (json.dumps(RECORDS)[:-1], "expected ',' or ']'"),
-                            (lines([*RECORDS, {**RECORDS[0], "glow": "x"}]), "row 41: 'x' in column 'glow'"),
+                            (lines([*RECORDS, {**RECORDS[0], "glow": "1e99"}]), "row 41: '1e99' in column 'glow'"),
                             ('{"glow": {"0": 1}, "kind": {"0": "a"}}', "orient='records'"),
                             (lines({f"k{i}": 1} for i in range(30000)), "decompression limit")):
         refused(table(content), *parts, shape=[5])
@@ -316,7 +316,7 @@ def error_cells():
     marks = ["#DIV/0!", "#VALUE!", "#NAME?", "#¡REF!", "#NV", "Err:502", "inf", "-Infinity"]
     assert learn(as_csv(rows(0, marks))).hash == learn(as_csv(rows(0, [None] * 8))).hash
     refused({**table(as_csv(rows(0, marks))), "impute": False}, "'#DIV/0!' in column 'glow' is a missing value")
-    refused(table(as_csv(rows(0, ["#12"]))), "is not a number")
+    assert "unknown values such as '#12'" in learn(as_csv(rows(0, ["#12"]))).log
     for column in (1, 3):
         expected = learn(as_csv(rows(column, [None] * 2))).hash
         assert learn(as_csv(rows(column, marks[:2]))).hash == expected

@@ -126,11 +126,11 @@ def decimal_labels(rng, _seed):
 
 
 def labels_in_two_cases(rng, seed):
-    """They are one class only if the features do not tell them apart."""
-    codes = sorted((("a", "A", "b", "B"), ("Co", "CO", "Ni"), ("polish", "Polish", "other", "none"))[seed % 3])
+    """Short ones are refused, whatever the features are."""
+    codes = sorted((("a", "A", "b", "B"), ("Co", "CO", "Ni"), ("mM", "mm", "other", "none"))[seed % 3])
     picks, x = rng.integers(len(codes), size=ROWS), measured(rng)
     coded, plain = renamed(codes, picks)
-    features = {"x": x, "z": (rng.permutation(len(codes))[picks] + measured(rng) / 2).round(3)}
+    features = {"x": x, "z": measured(rng)}
     assert "different classes" in refusal(features | {"y": coded}, "--label", "y")
     assert trained(features | {"y": coded}, "--label", "y", *UNCHECKED).hash == (
         trained(features | {"y": plain}, "--label", "y", *UNCHECKED).hash

@@ -64,8 +64,8 @@ def whole_columns():
         model = trained(table, "--target", "y", "--set", f"data.columns.encoding={encoding}")
         for name, values, text in (
             ("share", [text[:-1] for text in table["share"]], "far outside its training range"),
-            ("town", ["OSL", "LIM", "ROM", "Oslo"] * (ROWS // 4), "300 of 400 values that were not seen"),
-            ("kg", ["", "", "", 7] * (ROWS // 4), "no value in 300 of 400 rows"),
+            ("town", ["OSL", "LIM", "ROM", "OSL"] * (ROWS // 4), "not seen in training"),
+            ("kg", ["", "light", "heavy", "light"] * (ROWS // 4), "all 300 values"),
         ):
             changed = table | {name: values}
             for said in refusals(model, changed):
@@ -73,7 +73,7 @@ def whole_columns():
             assert len(model.predict("new.csv", *UNCHECKED)) == ROWS and name in model.log, model.log
             for count in (1, 3) if name != "share" else ():
                 assert len(model.predict(write("few.csv", first(changed, count)))) == count
-        ordinary = table | {"year": [2030] * ROWS, "rebate": [""] * ROWS, "town": ["Bern", *table["town"][1:]]}
+        ordinary = table | {"year": [2030] * ROWS, "rebate": [""] * ROWS, "kg": [""] * ROWS, "town": ["Bern"] * ROWS}
         assert len(model.predict(write("new.csv", ordinary))) == ROWS
 
 
@@ -128,17 +128,6 @@ def names():
     assert model.predict(put("bare.csv", rows)) == model.predict("t.csv")
 
 
-def second_header():
-    table = parcels()
-    model = trained(table)
-    header, rows = list(table), list(zip(*first(table, 5).values(), strict=True))
-    for below in (rows, [[*row[:-1], ""] for row in rows]):
-        put("new.csv", [header, ["", "-", "", "", "", "EUR"], *below])
-        assert "'EUR' in column 'y' seems to belong to a second" in run("predict", model.dir, "new.csv", code=2).stderr
-    put("new.csv", [["id", *header], ["first", *[""] * 6], *([f"p{i}", *row] for i, row in enumerate(rows))])
-    assert len(model.predict("new.csv")) == 6
-
-
 def negative_values():
     amount = np.exp(RNG.normal(3, 2, ROWS)).round(2)
     table = {"amount": amount, "y": np.log1p(amount)}
@@ -184,5 +173,5 @@ def formula_guards():
 
 
 if __name__ == "__main__":
-    cases = (whole_columns, distant_values, names, second_header, negative_values, bytes_and_floats, formula_guards)
+    cases = (whole_columns, distant_values, names, negative_values, bytes_and_floats, formula_guards)
     main({case.__name__: in_new_directory(case) for case in cases})

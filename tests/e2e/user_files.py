@@ -153,8 +153,8 @@ def spellings():
 
 
 def mistakes():
-    refused(table([HEADER, *changed(5, 1, "1.2x")]), "t.csv:7:", "'1.2x' in column 'tilt'")
-    refused(table([HEADER, *changed(5, 1, "yes")]), "t.csv:7:", "not a number")
+    refused({**table([HEADER, *changed(5, 1, "1.2x")]), "impute": False}, "t.csv:7:", "'1.2x' in column 'tilt'")
+    refused({**table([HEADER, *changed(5, 1, "yes")]), "impute": False}, "t.csv:7:", "not a number")
     refused(table([HEADER, *changed(5, 3, "l")]), "t.csv:7:", "unlike the other labels")
     refused({**table(changed(0, 1, "")), "impute": False}, "t.csv:1:", "missing value")
     refused(table([["label", "a", "b", "c"]] + [[r[3], *r[:2], 0] for r in ROWS]),
@@ -281,7 +281,7 @@ def preprocessing():
     assert Run().schema["features"] != model.schema["features"], "the seed does not affect the split"
     os.remove("t.csv")
     found = model.predict(put("new.csv", "wet,site,size\ntrue,West,NA\n0,south,\"1,000.0\"\n"))
-    assert "'south'" in model.log and "imputed 1" in model.log, model.log
+    assert "'south'" in model.log and "imputed 2" in model.log, model.log
     np.testing.assert_allclose([float(row["prediction"]) for row in found],
                                [5100 + 3 * mean[0], 8000], atol=0.5)
     put("t.csv", [row for row in rows if row[1] != "east"])

@@ -18,7 +18,7 @@ foreach(module order dataset checked_rows augment cell date)
 endforeach()
 find_package(ZLIB REQUIRED)
 set_source_files_properties(disk.c test_csv.c PROPERTIES COMPILE_DEFINITIONS _POSIX_C_SOURCE=200809L)
-foreach(module idx source csv robust column_types table_layout safetensors npy numpy)
+foreach(module idx source csv robust column_types table_layout table_rules safetensors npy numpy)
   gradwire_test(NAME test_${module} SOURCES test_${module}.c disk.c LIBS nn_readers ZLIB::ZLIB
     LABELS nn)
 endforeach()

@@ -215,10 +215,13 @@ static const struct quoting {
     {"t;y\na;0\n\"b, c;1\nd\";0\ne;1\n", "lines 3 to 4", 0},
     {"n, t, y\n1, a, 0\n2, \"b, 1\n3, c\", 0\n4, d, 1\n", "lines 3 to 4", 0},
     {"n t y\n1 a 0\n2 \"b 1\n3 c\" 0\n4 d 1\n", "lines 3 to 4", 0},
-    {"n,\"t,y\n1,a,0\n2,b\",y\n3,c,0\n4,d,1\n", NULL, 2}, /* its last line ends like a header */
+    {"n,\"t,y\n1,a,0\n2,b\",y\n3,c,0\n4,d,1\n", "lines 1 to 3", 0},
     {"n,y,\"t\n1,0,a\n2,1,b\"\n3,0,c\n4,1,d\n", "lines 1 to 3", 0},
     {"t,u,y\n\"two\nlines\",a,0\nb,\"c,1\nd,e\",0\nf,g,1\n", "lines 4 to 5", 0},
     {"t,y\nz,1\n\"a,0\nb,1\nc,0\nd,1\nshort\ne,0\nf,1\ng,0\nh,1\ni\",0\n", "lines 3 to 12", 0},
+    {"t,y\n\"two\nlines\",0\n\"a,0\nb,1\nc\",1\nd,0\n", "lines 4 to 6", 0},
+    {"t,y\n\"two\nlines\",p\n\"a,p\nb\",q\nc,p\nd,q\n", "lines 4 to 5", 0},
+    {"t, y\na, p\n\"b, p\nc\", q\nd, p\ne, q\n", "lines 3 to 4", 0},
 
     {"t,y\n\"two\nlines\",0\nb,1\n", NULL, 2},
     {"t,y\n\"a line\n\",0\nb,1\n", NULL, 2},
@@ -226,6 +229,9 @@ static const struct quoting {
     {"t,y\n\"red,green\nblue\",0\nb,1\nc,0\n", NULL, 3},
     {"t,y\n\"paid 1,000\nin cash\",0\n\"two\nlines\",1\n", NULL, 2},
     {"t,y\n\"\"\"a\"\",1\nb\",0\nc,1\n", NULL, 2},
+    {"t,y\n\"Main St,Rome\nItaly\",p\nb,q\nc,p\nd,q\n", NULL, 4},
+    {"t,y\n\"paid 1,000\nin cash\",0\nb,1\nc,0\nd,1\n", NULL, 4},
+    {"t,y\n\"a,0\nb\",1\n\"c\",0\n", NULL, 2},
     {"\"t,u\nv\",y\na,0\nb,1\n", NULL, 2},
 };
 
@@ -273,7 +279,7 @@ START_TEST(csv__new_samples_are_checked_for_stray_quotes_unless_the_caller_wrote
     static const char text[] = "t,n\n\"a,1\nb\",2\na,1\n";
     const struct nn_data_options options = {.outputs = 0};
     struct nn_contents contents = {NN_TABLE, "inputs", text, .len = sizeof text - 1};
-    const struct quoting training = {.text = "t,n,y\n\"a,1\nb\",2,0\na,1,1\n"};
+    const struct quoting training = {.text = "t,n,y\nb,2,0\na,1,1\n"};
     struct nn_data fitted, parsed;
 
     ck_assert_int_eq(fit_quoting(&fitted, &training, options, NULL), NN_OK);

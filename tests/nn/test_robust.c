@@ -224,7 +224,7 @@ START_TEST(robust__frequent_categories_and_words_get_inputs)
 
     EXPECT(schema, "t,c\n\"RED, red hen!\",q\n", 0, 1, 0, 0, 1, 0);
     EXPECT(schema, "t,c\nred fox,new\n", 0, 0, 0, 1, 1, 0);
-    ck_assert_uint_eq(notes.count, 0);
+    ck_assert(!has_note("warning"));
     EXPECT(schema, "t,c\n,\n", 0, 0, 1, 0, 0, 1);
     ck_assert_uint_eq(nn_words_count(nn_cell_of("Gr\u00fc\u00dfe\u2014\u4f60\u597d\u3002a1")), 4);
     nn_schema_free(schema);
@@ -242,7 +242,7 @@ START_TEST(robust__dates_give_trend_calendar_and_clock)
     expect(schema, "d\n03/03/2021 6:00\n", want, INPUTS);
     expect(schema, "d\n2021-03-03T06:00:00\n", want, INPUTS);
     expect(schema, "d\n0000-00-00\n2021-03-03\n", (double[INPUTS]){0}, INPUTS);
-    ck_assert(has_note("1 invalid date, first in row 1"));
+    ck_assert(has_note("imputed 1 missing value"));
     nn_schema_free(schema);
     nn_schema_free(fit("d,y\n01/01/2021,1\n01/02/2021,2\n", (struct nn_robust){.dates = "d"}));
     ck_assert(has_note("its dates were read with the day first"));

@@ -164,20 +164,25 @@ class FrameTest(unittest.TestCase):
         self.assertRaisesRegex(gradwire.InputError, "^y: has the columns", model.evaluate, X, y.add_prefix("new "))
 
     def test_an_unusable_column_is_refused_unless_that_is_turned_off(self):
-        model, empty = new(), X.assign(tilt=np.nan)
+        model, recoded = new(), X.assign(tilt=np.where(X.tilt > X.tilt.median(), "steep", "flat"))
         model.fit(X, Y)
-        self.assertRaisesRegex(gradwire.InputError, "'tilt' has no value.*check_values=False", model.predict, empty)
-        self.assertRaisesRegex(gradwire.InputError, "'tilt' has no value", model.evaluate, empty, Y)
-        self.assertEqual(len(model.predict(empty, check_values=False)), len(X))
-        self.assertIn("test_loss", model.evaluate(empty, Y, check_values=False))
+        self.assertRaisesRegex(gradwire.InputError, "'tilt' are text.*check_values=False", model.predict, recoded)
+        self.assertRaisesRegex(gradwire.InputError, "'tilt' are text", model.evaluate, recoded, Y)
+        self.assertEqual(len(model.predict(recoded, check_values=False)), len(X))
+        self.assertIn("test_loss", model.evaluate(recoded, Y, check_values=False))
+
+    def test_a_word_among_numbers_is_a_gap_in_any_subset(self):
+        model, words, gaps = new(), X.astype(object), X.copy()
+        words.iloc[:3, 1], gaps.iloc[:3, 1] = "n.a.", np.nan
+        model.fit(words, Y)
+        expected = model.predict_proba(gaps)
+        for rows in ([0], [0, 1, 2], [2, 50], [0] * 12):
+            np.testing.assert_array_equal(model.predict_proba(words.iloc[rows]), expected[rows])
 
     def test_errors_name_the_argument(self):
         model = new()
         model.fit(X, Y)
-        typo = X.astype(object)
-        typo.iloc[5, 1] = "n.a."
         for text, call in (("^x: lacks the column 'tilt'", lambda: model.predict(X[["glow"]])),
-                           ("^x, row 5: 'n.a.' in column 'tilt'", lambda: model.predict(typo)),
                            ("no rows", lambda: model.predict(X[:0])),
                            ("x: no column is named 'kind'", lambda: model.fit(X, "kind")),
                            ("^x: 96 samples, but 95 labels in y$", lambda: model.fit(X, Y[1:])),

@@ -282,9 +282,9 @@ class Mistakes(Case):
 
     def test_a_bad_cell_is_named_by_its_row(self):
         frame = TABLE[["site", "tilt", "kind"]].astype({"tilt": str})
-        frame.loc[9, "tilt"] = "1.2x"
+        frame.loc[9, "tilt"] = "1e99"
         frame.to_parquet(self.dir / "t.parquet")
-        self.refused("t.parquet", "row 10: '1.2x' in column 'tilt'")
+        self.refused("t.parquet", "row 10: '1e99' in column 'tilt'")
 
     def test_formulas_that_openpyxl_has_not_calculated(self):
         book = openpyxl.Workbook()

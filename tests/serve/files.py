@@ -76,7 +76,8 @@ def rows(service):
     response, text = send(service, "POST", ROWS, json.dumps([{**NEW[0], "BMI": 2150}]).encode())
     assert response.status == 400 and "1 value far outside" in text, text
     assert "outputs" in service.request(ROWS, {"inputs": tensors}, {"Accept": "text/csv"})
-    for body, text in (({"BMI": 1, "inputs": 1}, "lacks the column 'town'"), ({**NEW[0], "BMI": "x"}, "row 1: 'x'"),
+    assert "1 missing value: BMI (1)" in str(service.request(ROWS, {**NEW[0], "BMI": "x"})["parameters"])
+    for body, text in (({"BMI": 1, "inputs": 1}, "lacks the column 'town'"),
                        (b"[[1, 2, 3]]", "expected a JSON object"), (b'{"BMI": ', "row 1"), (b"a,b\n", "2 columns"),
                        (b'{"inputs": [', "invalid JSON"), ({"inputs": []}, '"inputs"'), (b"PK\3\4", "ZIP archive"),
                        (json.dumps([{f"k{i}": 1} for i in range(9000)]).encode(), "32 MiB"),

@@ -180,7 +180,7 @@ def tables():
             error = service.request(f"{path}/infer", {"inputs": wrong}, expect=400)["error"]
             assert error.startswith(text), error
         inputs[1] = tensor(["big"] * 4, "size", "BYTES")
-        assert "size" in service.request(f"{path}/infer", {"inputs": inputs}, expect=400)["error"]
+        assert "size (4)" in str(service.request(f"{path}/infer", {"inputs": inputs})["parameters"])
         service.stop()
 
 

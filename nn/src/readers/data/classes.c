@@ -26,7 +26,7 @@ static double number_of(const char *label)
 }
 
 static int fit(struct class_map *map, const struct load *load, const struct names *labels,
-               uint64_t samples)
+               uint64_t samples, bool keeps_codes)
 {
     const uint32_t outputs = load->options->outputs;
     struct names *classes = &load->fit->classes;
@@ -41,9 +41,9 @@ static int fit(struct class_map *map, const struct load *load, const struct name
         outside = nn_classes_is_index(load, value) ? outside : i;
         fraction = value > floor(value) ? i : fraction;
     }
-    if (outside == NAMES_NONE)
+    if (outside == NAMES_NONE && !(keeps_codes && nn_names_padded_twin(labels)))
         return NN_OK;
-    if (!nn_names_sort(classes, labels))
+    if (!nn_names_sort(classes, labels, keeps_codes))
         return load_no_memory(load);
     nn_names_show(classes, shown);
     /* Codes such as the diagnosis 401.9 recur, and measurements hardly do. */
@@ -112,7 +112,7 @@ static int map_label(struct class_map *map, const struct load *load, const char 
 }
 
 int nn_classes_map(struct class_map *map, const struct load *load, const struct names *labels,
-                   uint64_t samples)
+                   uint64_t samples, bool keeps_codes)
 {
     *map = (struct class_map){.classes = calloc(labels->count + 1, sizeof *map->classes),
                               .bad = NAMES_NONE};
@@ -120,7 +120,7 @@ int nn_classes_map(struct class_map *map, const struct load *load, const struct 
         return load_no_memory(load);
     if (labels->count > NN_CLASSES_MAX)
         return nn_load_fail(load, "has more than %d classes, which is the limit", NN_CLASSES_MAX);
-    int err = load->fit ? fit(map, load, labels, samples) : NN_OK;
+    int err = load->fit ? fit(map, load, labels, samples, keeps_codes) : NN_OK;
     if (!err && class_count(load) > 0 && load->schema->classes.count > class_count(load))
         return nn_load_fail(load, "the saved preprocessing has %zu classes, but the model has %u",
                             load->schema->classes.count, class_count(load));

@@ -16,9 +16,10 @@ struct class_map {
 };
 
 /* labels: the distinct labels of so many samples, or with 0 samples, labels that must not be
- * fractions.  Fits the schema's classes first if it is being fitted. */
+ * fractions.  Fits the schema's classes first if it is being fitted; keeps_codes is then as for
+ * nn_names_sort. */
 int nn_classes_map(struct class_map *map, const struct load *load, const struct names *labels,
-                   uint64_t samples);
+                   uint64_t samples, bool keeps_codes);
 
 /* Is this number the index of one of the model's classes? */
 bool nn_classes_is_index(const struct load *load, double label);

@@ -27,8 +27,11 @@ struct load {
     const struct nn_contents *contents; /* instead of the file; or NULL */
     struct nn_notes *notes;
     struct nn_error *error;
-    struct nn_error *mismatch;              /* as in struct nn_report; NULL: matching is lenient */
-    bool is_inspection;                     /* no trained model depends on how the file is read */
+    struct nn_error *mismatch; /* as in struct nn_report; NULL: matching is lenient */
+    bool is_inspection;        /* no trained model depends on how the file is read */
+    /* As up to 0.10.0, 3.1 and 3.10 are one category even in a listed column, and a word makes
+     * categories of numbers with a unit. */
+    bool reads_as_before;
     struct file_stamp stamp, answers_stamp; /* from nn_load_begin */
 };
 
@@ -68,6 +71,17 @@ int nn_load_fail_standardized(const struct load *load, uint64_t id);
 
 /* Reports why the samples had to be copied, as in "for data.validation", and returns NN_ENOMEM. */
 int nn_load_fail_copy(const struct load *load, const char *purpose);
+
+/* The pixels of an image are not separate measurements. */
+static inline bool load_has_ranges(const struct load *load)
+{
+    enum { BASIC_COLUMNS_MAX = 4096 }; /* beyond this, ranges would only inflate the saved schema */
+    const struct nn_schema *schema = load->schema;
+
+    return schema->is_robust ||
+           (load->source->format == NN_TABLE && schema->names.count > 0 &&
+            schema->names.count <= BASIC_COLUMNS_MAX && load->options->input.height <= 1);
+}
 
 /* Whether these are the training rows of a federated site, which follow a template's schema. */
 static inline bool load_is_site_training(const struct load *load)

@@ -16,12 +16,26 @@ enum { CALENDAR_INPUTS = 7 + 12 + 1, CLOCK_INPUTS = 24 + 2 };
 
 enum { UNIT_BYTES_MAX = 16 };
 
+/* Of all rows of the training table, without any logarithm. */
+struct extent {
+    double low, high;
+    double small;         /* a size below this suggests a smaller unit */
+    uint64_t small_count; /* the values but 0 that had such a size */
+};
+
 struct schema_column {
     enum role role;
     struct names categories; /* or the words of a text */
     bool has_range;
     double low, high; /* in training, after any logarithm */
-    bool is_filled;   /* it is known that few training rows lacked a usable value */
+
+    /* These only decide whether later data is refused. */
+    bool has_extent;
+    struct extent extent;
+    bool drifts;      /* the second half of the rows often had values beyond those of the first */
+    uint64_t unknown; /* different values that got no input, such as words among numbers */
+    char
+        symbols[UNIT_BYTES_MAX]; /* the % and currency signs of its numbers, unless `unit` is all */
 
     /* The rest is for the robust encoding. */
     bool mark_missing, has_sentinel;
@@ -67,9 +81,11 @@ struct nn_schema {
     struct names answers;          /* of the label's column, or the targets' in output order */
     struct names classes;          /* in output order; empty: a label is its output's index */
     bool has_header;
-    char decimal;  /* the table's decimal mark; 0: unknown */
-    size_t inputs; /* values in an encoded sample */
-    bool bytes;    /* the samples were NN_U8 */
+    char decimal;           /* the table's decimal mark; 0: unknown */
+    char grouped_separator; /* of its cells, if a number was like 1,234 for a thousand; else 0 */
+    uint64_t line_breaks;   /* the most that one of its cells had */
+    size_t inputs;          /* values in an encoded sample */
+    bool bytes;             /* the samples were NN_U8 */
     struct scaling features, targets;
     struct nn_split split;
     struct nn_pixels pixels;

@@ -96,7 +96,15 @@ static json_t *pack_column(const char *name, const struct schema_column *column)
         out = set(out, "offset", json_real(column->offset));
     if (column->has_range)
         out = set(out, "range", json_pack("[ff]", column->low, column->high));
-    out = set_flag(out, "filled", column->is_filled);
+    if (column->has_extent)
+        out = set(out, "extent",
+                  json_pack("[fffI]", column->extent.low, column->extent.high, column->extent.small,
+                            (json_int_t)column->extent.small_count));
+    if (column->unknown > 0)
+        out = set(out, "unknown", json_integer((json_int_t)column->unknown));
+    if (column->symbols[0])
+        out = set(out, "symbols", json_string(column->symbols));
+    out = set_flag(out, "drifts", column->drifts);
     out = set_flag(out, "limits_distant", column->limits_distant);
     if (column->bins > 0) {
         out = set(out, "bins", json_integer((json_int_t)column->bins));
@@ -142,6 +150,10 @@ char *nn_schema_json(const struct nn_schema *schema)
         columns, "answers", pack_names(&schema->answers), "classes", pack_names(&schema->classes),
         "features", pack_scaling(&schema->features), "targets", pack_scaling(&schema->targets),
         "split", "fraction", schema->split.fraction, "seed", (json_int_t)schema->split.seed);
+    if (schema->grouped_separator)
+        root = set(root, "grouped_separator", json_stringn(&schema->grouped_separator, 1));
+    if (schema->line_breaks > 0)
+        root = set(root, "line_breaks", json_integer((json_int_t)schema->line_breaks));
     char *text = add_pixels(root, &schema->pixels) ? json_dumps(root, JSON_COMPACT) : NULL;
     json_decref(root);
     return text;
@@ -178,6 +190,24 @@ static bool unpack_range(struct schema_column *column, json_t *range)
     return schema_is_numeric(column) &&
            json_unpack(range, "[FF!]", &column->low, &column->high) == 0 &&
            -size_max <= column->low && column->low <= column->high && column->high <= size_max;
+}
+
+static bool unpack_checks(struct schema_column *column, json_t *object)
+{
+    struct extent *extent = &column->extent;
+    json_int_t small_count = 0, unknown = 0;
+    const char *symbols = "";
+
+    if (json_unpack(object, "{s?[FFFI!] s?I s?s}", "extent", &extent->low, &extent->high,
+                    &extent->small, &small_count, "unknown", &unknown, "symbols", &symbols) ||
+        strlen(symbols) >= sizeof column->symbols)
+        return false;
+    column->has_extent = json_object_get(object, "extent") != NULL;
+    column->drifts = json_is_true(json_object_get(object, "drifts"));
+    extent->small_count = (uint64_t)small_count;
+    column->unknown = (uint64_t)unknown;
+    memcpy(column->symbols, symbols, strlen(symbols) + 1);
+    return -size_max <= extent->low && extent->low <= extent->high && extent->high <= size_max;
 }
 
 static bool unpack_knots(struct schema_column *column, json_int_t bins, const json_t *list)
@@ -284,12 +314,11 @@ static bool unpack_column(struct nn_schema *schema, size_t idx, json_t *object)
     if (kind == ROLES || (!schema->is_robust && (kind == ROLE_DATE || kind == ROLE_TEXT)))
         return false;
     column->role = (enum role)kind;
-    column->is_filled = json_is_true(json_object_get(object, "filled"));
     column->limits_distant = json_is_true(json_object_get(object, "limits_distant"));
     if (categories && ((kind != ROLE_CATEGORY && kind != ROLE_TEXT) ||
                        !unpack_names(&column->categories, categories)))
         return false;
-    return (!range || unpack_range(column, range)) &&
+    return (!range || unpack_range(column, range)) && unpack_checks(column, object) &&
            (!schema->is_robust || (unpack_robust(column, object) &&
                                    unpack_spelling(column, object) && unpack_date(column, object)));
 }
@@ -339,18 +368,21 @@ static bool unpack_pixels(struct nn_pixels *pixels, const json_t *root)
 
 static bool unpack(struct nn_schema *schema, json_t *root)
 {
-    json_int_t version, inputs, seed;
-    const char *decimal;
+    json_int_t version, inputs, seed, line_breaks = 0;
+    const char *decimal, *separator = "";
     int bytes, header;
 
-    if (json_unpack(root, "{sI sI sb sb ss s{sF sI}}", "version", &version, "inputs", &inputs,
-                    "bytes", &bytes, "header", &header, "decimal", &decimal, "split", "fraction",
-                    &schema->split.fraction, "seed", &seed))
+    if (json_unpack(root, "{sI sI sb sb ss s{sF sI} s?s s?I}", "version", &version, "inputs",
+                    &inputs, "bytes", &bytes, "header", &header, "decimal", &decimal, "split",
+                    "fraction", &schema->split.fraction, "seed", &seed, "grouped_separator",
+                    &separator, "line_breaks", &line_breaks))
         return false;
     schema->inputs = (size_t)inputs;
     schema->bytes = bytes;
     schema->has_header = header;
     schema->decimal = decimal[0];
+    schema->grouped_separator = separator[0];
+    schema->line_breaks = (uint64_t)line_breaks;
     schema->split.seed = (uint64_t)seed;
     schema->is_robust = version == VERSION_ROBUST;
     return (version == VERSION_BASIC || schema->is_robust) && inputs > 0 &&

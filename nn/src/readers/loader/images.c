@@ -188,7 +188,7 @@ static int map_classes(struct reading *reading)
                            "has usable images of only one class, '%.60s'; expected at least two",
                            nn_names_at(&found, 0));
     if (!err)
-        err = nn_classes_map(&map, load, &found, list->files.count);
+        err = nn_classes_map(&map, load, &found, list->files.count, false);
     if (map.bad != NAMES_NONE)
         nn_load_fail(load, "the %s '%.60s' %s", load->source->image_column ? "label" : "subfolder",
                      nn_names_at(&found, map.bad), map.problem);

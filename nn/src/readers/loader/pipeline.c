@@ -238,6 +238,12 @@ static int run(struct nn_data *out, struct load load)
     return err;
 }
 
+static int fit(struct nn_data *out, struct load load)
+{
+    load.schema = load.fit = calloc(1, sizeof *load.fit);
+    return load.fit ? run(out, load) : load_no_memory(&load);
+}
+
 int nn_data_fit(struct nn_data *out, const struct nn_source *source,
                 const struct nn_data_options *options, struct nn_notes *notes,
                 struct nn_error *error)
@@ -245,8 +251,13 @@ int nn_data_fit(struct nn_data *out, const struct nn_source *source,
     struct load load = nn_load_plain(source, options, error);
 
     load.notes = notes;
-    load.schema = load.fit = calloc(1, sizeof *load.fit);
-    return load.fit ? run(out, load) : load_no_memory(&load);
+    const int err = fit(out, load);
+    if (err != NN_EFORMAT || !options->accepts_unusable || source->format != NN_TABLE)
+        return err;
+    /* The model of a run that has begun may have the inputs that an earlier release gave it. */
+    load.reads_as_before = true;
+    load.error = NULL;
+    return fit(out, load) == NN_OK ? NN_OK : err;
 }
 
 int nn_data_load(struct nn_data *out, const struct nn_schema *schema,

@@ -10,40 +10,28 @@
 #include <stdlib.h>
 
 enum {
-    FILLED_GAPS_ONE_IN = 5, /* a column with more gaps in training may well be empty later */
     DISTANT_SPANS = 10,
     YEAR_MIN = 1900,
     YEAR_MAX = 2100,
-    FAR_DEVIATIONS = 50,      /* for a schema without ranges, such as a federated run's */
-    BASIC_COLUMNS_MAX = 4096, /* beyond this, ranges would only inflate the saved schema */
+    FAR_DEVIATIONS = 50, /* for a schema without ranges, such as a federated run's */
     COLUMNS_SHOWN = 5,
     VALUE_TEXT_MAX = 48,
     FINDING_TEXT_MAX = 384
 };
 
 static const double margin_spans = 0.5;
+static const double log_tolerance = 1e-4; /* a logarithm has rounded the values */
 
 /* Later values of a counter may lie so far outside.  A larger unit lies further away, or else it
  * spreads the values over more than the training range. */
 static const double unusable_spans = 1;
 
-/* How many times smaller than is typical the values in a smaller unit are.  Within the training
- * range it takes more, because the lowest rows of a table are ordinary data. */
-static const double smaller_below_range = 5, smaller_within_range = 20;
+/* How many times smaller than is typical the values in a smaller unit are. */
+static const double smaller_below_range = 5;
 
 /* The robust encoding keeps only a column's median and quartiles, so these limits are wide. */
 static const double standardized_center_max = 0.5;
 static const double standardized_scale_min = 0.5, standardized_scale_max = 1.5;
-
-/* The pixels of an image are not separate measurements. */
-static bool has_ranges(const struct load *load)
-{
-    const struct nn_schema *schema = load->schema;
-
-    return schema->is_robust ||
-           (load->source->format == NN_TABLE && schema->names.count > 0 &&
-            schema->names.count <= BASIC_COLUMNS_MAX && load->options->input.height <= 1);
-}
 
 /* The robust encoding reports such columns itself, and gives them no effect. */
 static void warn_of_constants(const struct load *load, const struct layout *layout)
@@ -107,43 +95,15 @@ static int set_ranges(const struct layout *layout, const struct nn_dataset *data
     return NN_OK;
 }
 
-/* A category that was too rare to get an input counts as a gap. */
-static int set_filled(const struct layout *layout, const struct nn_dataset *data)
-{
-    uint64_t *gaps = calloc(data->inputs, sizeof *gaps); /* (inputs) */
-
-    if (!gaps)
-        return NN_ENOMEM;
-    for (size_t row = 0; row < data->count; row++) {
-        const float *sample = dataset_floats(data) + row * data->inputs;
-
-        for (size_t i = 0; i < data->inputs; i++)
-            gaps[i] += isnan(sample[i]) != 0;
-    }
-    for (size_t i = 0; i < layout->count; i++) {
-        struct schema_column *column = layout->fields[i].column;
-        const size_t at = layout->fields[i].at;
-        const bool has_rare = column->role == ROLE_CATEGORY && column->is_open;
-
-        for (size_t row = 0; has_rare && row < data->count; row++)
-            gaps[at] += dataset_floats(data)[row * data->inputs + at] == FIELD_NONE;
-        column->is_filled = gaps[at] <= data->count / FILLED_GAPS_ONE_IN;
-    }
-    free(gaps);
-    return NN_OK;
-}
-
 int nn_ranges_fit(const struct load *load, const struct nn_dataset *data)
 {
     struct layout layout;
 
-    if (!has_ranges(load))
+    if (!load_has_ranges(load))
         return NN_OK;
     int err = nn_layout_open(&layout, load->fit, data->inputs);
     if (!err)
         err = set_ranges(&layout, data);
-    if (!err)
-        err = set_filled(&layout, data);
     for (size_t i = 0; !err && load->fit->is_robust && i < layout.count; i++)
         layout.fields[i].column->limits_distant = !load->options->ignores_distant;
     if (!err && !load->fit->is_robust && data->count > 1)
@@ -159,22 +119,24 @@ static bool is_outside(const struct schema_column *column, double value, double 
     return value < column->low - margin || value > column->high + margin;
 }
 
-/* The distance between two values as the file wrote them.  A logarithm would hide a factor. */
-static double written_distance(const struct schema_column *column, double low, double high)
+/* As the file wrote them, since a logarithm would hide a factor.  A federated model and one from
+ * before 0.11.0 know only the range of the rows that they learned from. */
+static struct extent extent_of(const struct schema_column *column)
 {
-    return nn_schema_undo_log(column, high) - nn_schema_undo_log(column, low);
+    return column->has_extent ? column->extent
+                              : (struct extent){.low = nn_schema_undo_log(column, column->low),
+                                                .high = nn_schema_undo_log(column, column->high)};
 }
 
-/* By how many widths of the training range a value lies outside it.  0 for a constant column. */
+/* By how many widths of the training table a value lies outside it.  0 for a constant column. */
 static double spans_outside(const struct schema_column *column, double value)
 {
     if (!column->has_range || !is_outside(column, value, 0))
         return 0;
-    const double span = written_distance(column, column->low, column->high);
-    const double distance = fmax(written_distance(column, value, column->low),
-                                 written_distance(column, column->high, value));
+    const struct extent extent = extent_of(column);
+    const double written = nn_schema_undo_log(column, value), span = extent.high - extent.low;
 
-    return span > 0 ? distance / span : 0;
+    return span > 0 ? fmax(extent.low - written, written - extent.high) / span : 0;
 }
 
 static bool is_far(const struct field *field, double value)
@@ -209,12 +171,15 @@ static bool is_unusable(const struct field *field, double value, bool is_spread)
 
     if (column->role == ROLE_DATE)
         return false;
-    if (!column->has_range || was_standardized(field))
+    if (!column->has_range)
         return true;
     if (is_year(column->low) && is_year(column->high) && is_year(value))
         return false;
-    return is_spread || column->low == column->high ||
-           spans_outside(column, value) > unusable_spans;
+    const struct extent extent = extent_of(column);
+    const double spans = column->drifts                         ? DISTANT_SPANS
+                         : is_spread || was_standardized(field) ? margin_spans
+                                                                : unusable_spans;
+    return extent.low == extent.high || spans_outside(column, value) > spans;
 }
 
 /* Such as a pixel at the edge of an image.  Its range says little about the next value. */
@@ -278,11 +243,13 @@ static bool has_other_unit(const struct load *load, const struct field *field,
                            const struct findings *found, uint64_t present)
 {
     const uint64_t others = present - found->zeros;
+    const bool continues = field->column->drifts && 10 * found->unusable < 9 * others;
     const bool are_many = found->unusable >= UNUSABLE_VALUES_MIN && found->unusable > others / 3;
-    const bool are_distant =
-        found->spans >= DISTANT_SPANS && found->unusable > others / 2 && !is_mostly_zero(field);
+    const bool are_distant = field->column->has_extent && found->spans >= DISTANT_SPANS &&
+                             found->unusable > others / 2 && !is_mostly_zero(field);
 
-    return (are_many || are_distant) && found->unusable > present / 10 && unusable_is_checked(load);
+    return (are_many || are_distant) && !continues && found->unusable > present / 10 &&
+           unusable_is_checked(load);
 }
 
 static bool has_no_effect(const struct load *load, const struct field *field)
@@ -316,15 +283,7 @@ static int refuse_unusable(const struct load *load, const struct field *field,
 {
     char text[FINDING_TEXT_MAX];
 
-    if (has_no_effect(load, field))
-        return NN_OK;
-    if (field->column->is_filled && unusable_is_refused(load, found->missing, rows)) {
-        return nn_load_fail(load,
-                            "column '%.60s' has no value in %" PRIu64 " of %" PRIu64
-                            " rows, but was filled in training" UNUSABLE_REMEDY,
-                            field->name, found->missing, rows);
-    }
-    if (has_other_unit(load, field, found, rows - found->missing)) {
+    if (!has_no_effect(load, field) && has_other_unit(load, field, found, rows - found->missing)) {
         return nn_load_fail(load, "%s; %s" UNUSABLE_REMEDY, describe(field, found, text),
                             was_standardized(field) ? "scale it as in training"
                                                     : "write it in the unit of the training data");
@@ -387,52 +346,28 @@ static double typical_size(const struct field *field)
 
 static bool has_fractions(const struct field *field, const struct nn_dataset *data)
 {
-    static const double tolerance = 1e-4; /* a logarithm has rounded the values */
     const float *values = dataset_floats(data) + field->at;
 
     for (size_t row = 0; row < data->count; row++) {
         const double value = nn_schema_undo_log(field->column, (double)values[row * data->inputs]);
 
-        if (fabs(value - round(value)) > tolerance * fabs(value))
+        if (fabs(value - round(value)) > log_tolerance * fabs(value))
             return true;
     }
     return false;
 }
 
 /* Training had few values of a smaller size than this, apart from 0.  Whole numbers within its
- * range are no sign of a division, and the basic encoding's mean is not typical enough to judge. */
-static double small_limit(const struct load *load, const struct field *field, bool is_divided)
+ * range are no sign of a division. */
+static double small_limit(const struct field *field, bool is_divided)
 {
     const struct schema_column *column = field->column;
-    const double typical = typical_size(field);
-    const double nearest = nn_schema_undo_log(column, fmax(column->low, -column->high));
-    const double below = fmin(nearest, typical / smaller_below_range);
-    double within = load->schema->is_robust && is_divided ? typical / smaller_within_range : 0;
+    const struct extent extent = extent_of(column);
+    const double nearest = fmax(extent.low, -extent.high);
 
-    if (column->low >= 0 && column->knot_count > 1)
-        within = fmin(within, nn_schema_undo_log(column, column->knots[1]));
-    return fmax(below, within);
-}
-
-/* The rest of a table that is sorted by this column begins where the training range ends.
- * `largest` is the largest size in this data. */
-static bool continues_order(const struct field *field, const struct nn_dataset *data,
-                            double largest)
-{
-    static const double adjoining = 0.8;
-    const struct schema_column *column = field->column;
-    const double nearest = fmax(column->low, -column->high);
-    const float *values = dataset_floats(data) + field->at;
-    bool rises = false, falls = false;
-
-    if (largest > nearest ||
-        nn_schema_undo_log(column, largest) < adjoining * nn_schema_undo_log(column, nearest))
-        return false;
-    for (size_t row = 1; row < data->count; row++) {
-        rises |= values[row * data->inputs] > values[(row - 1) * data->inputs];
-        falls |= values[row * data->inputs] < values[(row - 1) * data->inputs];
-    }
-    return rises != falls;
+    if (!column->has_extent)
+        return fmin(nearest, typical_size(field) / smaller_below_range);
+    return is_divided ? extent.small : fmin(nearest, extent.small);
 }
 
 /* A smaller unit moves values towards 0, which is seldom far outside the range.  low and high are
@@ -449,7 +384,7 @@ static int check_smaller_unit(const struct load *load, const struct field *field
         !field->moments || has_no_effect(load, field) || low >= high ||
         nn_schema_undo_log(column, fmax(high, -low)) >= typical_size(field))
         return NN_OK;
-    const double limit = small_limit(load, field, has_fractions(field, data));
+    const double limit = (1 - log_tolerance) * small_limit(field, has_fractions(field, data));
     for (size_t row = 0; row < data->count; row++) {
         const double size = fabs(nn_schema_undo_log(column, (double)values[row * data->inputs]));
 
@@ -457,7 +392,7 @@ static int check_smaller_unit(const struct load *load, const struct field *field
         small += size > 0 && size < limit;
     }
     if (small < UNUSABLE_VALUES_MIN || 10 * small < 9 * present ||
-        continues_order(field, data, fmax(high, -low)))
+        small <= column->extent.small_count)
         return NN_OK;
     return nn_unusable_report(load, true,
                               "column '%.60s' has values from %s to %s, where %g was typical in "
@@ -493,8 +428,9 @@ static int check_columns(const struct load *load, const struct layout *layout,
         const struct schema_column *column = layout->fields[i].column;
         const size_t at = layout->fields[i].at;
 
-        found[i].is_spread = written_distance(column, (double)lows[at], (double)highs[at]) >
-                             written_distance(column, column->low, column->high);
+        found[i].is_spread = nn_schema_undo_log(column, (double)highs[at]) -
+                                 nn_schema_undo_log(column, (double)lows[at]) >
+                             extent_of(column).high - extent_of(column).low;
     }
     for (size_t row = 0; row < data->count; row++) {
         const float *sample = dataset_floats(data) + row * data->inputs;
@@ -539,7 +475,7 @@ int nn_ranges_check(const struct load *load, const struct nn_dataset *data)
 {
     struct layout layout;
 
-    if (!has_ranges(load) || !(load->notes || unusable_is_checked(load)))
+    if (!load_has_ranges(load) || !(load->notes || unusable_is_checked(load)))
         return NN_OK;
     int err = nn_layout_open(&layout, load->schema, data->inputs);
     if (err == NN_EINVAL)
@@ -577,8 +513,8 @@ int nn_ranges_check_type(const struct load *load, const struct nn_dataset *data,
                    "uint8; save them as uint8";
     const double scale = load->options->scale;
     const bool is_scaled_as_bytes = scale * INT8_MAX <= 1; /* to 0..1, or to -1..1 */
-    const bool fits =
-        scale > 0 && (is_bytes ? is_scaled_as_bytes || has_ranges(load) : has_range_of_bytes(data));
+    const bool fits = scale > 0 && (is_bytes ? is_scaled_as_bytes || load_has_ranges(load)
+                                             : has_range_of_bytes(data));
 
     return fits ? NN_OK : nn_unusable_report(load, true, "%s", problem);
 }

@@ -3,9 +3,8 @@
 #define NN_RANGES_H
 
 /* What each column of a table held in training, and checks of other data against that: values far
- * outside the range get a warning, and a column that is mostly such values or gaps, or seems
- * to be in a smaller unit, is refused (see unusable.h).  The samples have been read but not yet
- * scaled. */
+ * outside the range get a warning, and a column that seems to be in a different unit is refused
+ * (see unusable.h).  The samples have been read but not yet scaled. */
 
 #include "../data/load.h"
 

@@ -58,7 +58,7 @@ static int take_logs(const struct load *load, const struct field *field, float *
                             "with data.columns.log)",
                             field->name, negative, plural(negative));
     }
-    if (unusable_is_refused(load, negative, count)) {
+    if (unusable_is_refused(load, negative, count) && column->extent.low >= 0) {
         return nn_load_fail(load,
                             "column '%.60s' has %" PRIu64
                             " negative values, but had none in training" UNUSABLE_REMEDY,

@@ -266,7 +266,7 @@ void nn_schema_fit_sums(struct nn_schema *schema, const double *sums)
     import_sums(&schema->targets, sums + SUMS_EACH * schema->features.count, false);
     for (size_t i = 0; i < schema->names.count; i++) { /* these were the template's */
         schema->columns[i].has_range = false;
-        schema->columns[i].is_filled = false;
+        schema->columns[i].has_extent = false;
         schema->columns[i].knot_count = 0;
     }
 }

@@ -235,7 +235,8 @@ static int take_labels(struct nn_dataset *data, const struct load *load,
     }
     /* An array holds codes such as 401.9 as text. */
     if (!err)
-        err = nn_classes_map(&map, load, &found, array_is_text(&answers->array) ? data->count : 0);
+        err = nn_classes_map(&map, load, &found, array_is_text(&answers->array) ? data->count : 0,
+                             false);
     for (size_t id = 0; id < data->count; id++) {
         if (labels[id] == map.bad) {
             nn_load_fail(load, "label %.40s of sample %zu %s", nn_names_at(&found, map.bad), id,

@@ -49,8 +49,10 @@ static const char *take_quoted(struct csv *csv, struct cell *cell)
             return "a quoted field has no closing quote";
         if (*csv->at == '"' && (++csv->at == csv->end || *csv->at != '"'))
             break;
-        csv->line +=
-            !csv->counts_records && (*csv->at == '\r' || (*csv->at == '\n' && csv->at[-1] != '\r'));
+        if (*csv->at == '\r' || (*csv->at == '\n' && csv->at[-1] != '\r')) {
+            csv->line_breaks++;
+            csv->line += !csv->counts_records;
+        }
     }
     *cell = trimmed(start, csv->at - 1, true);
     skip_blanks(csv);

@@ -26,12 +26,13 @@ struct row_pattern {
 /* A position in the text.  Copy it to read the same records again. */
 struct csv {
     const char *at, *end;
-    uint64_t line;       /* of `at`, from 1 */
-    char separator;      /* ' ': any run of spaces and tabs */
-    size_t empty_width;  /* an empty row of at least this many cells is a record; 0: none is */
-    uint64_t comments;   /* lines skipped so far */
-    uint64_t empty_rows; /* likewise: lines of nothing but separators */
-    const char *comment; /* the text of the last comment, or NULL */
+    uint64_t line;        /* of `at`, from 1 */
+    char separator;       /* ' ': any run of spaces and tabs */
+    size_t empty_width;   /* an empty row of at least this many cells is a record; 0: none is */
+    uint64_t comments;    /* lines skipped so far */
+    uint64_t empty_rows;  /* likewise: lines of nothing but separators */
+    uint64_t line_breaks; /* within the cells that were read so far */
+    const char *comment;  /* the text of the last comment, or NULL */
     struct row_pattern pattern;
     bool has_no_comments;
     bool counts_records; /* a line break within a cell does not advance `line` */
@@ -52,12 +53,6 @@ struct record {
 /* Reads the next record that is neither blank nor a comment.  false: the end, or record->fault. */
 bool nn_csv_next(struct csv *csv, struct record *record);
 void nn_csv_skip_line(struct csv *csv);
-
-/* Whether a cell of the record that was just read has a line break that counts. */
-static inline bool csv_spans_lines(const struct csv *csv, const struct record *record)
-{
-    return csv->line > record->line + 1;
-}
 
 void nn_record_close(struct record *record);
 

@@ -1,14 +1,15 @@
 /* SPDX-License-Identifier: MIT */
 #include "dialect.h"
 
+#include <stdio.h>
 #include <string.h>
 
 enum { TITLES_MAX = 30 };
 
 struct fit {
-    size_t width;
-    double score;  /* 0: the separator does not split typical rows */
-    bool is_exact; /* several rows, all of the same length */
+    size_t count, width; /* the cells of a typical row, with and without empty ones at its end */
+    double score;        /* 0: the separator does not split typical rows */
+    bool is_exact;       /* several rows, all of the same length */
 };
 
 static bool has_other_separator(const struct record *record)
@@ -56,19 +57,34 @@ static struct fit try_separator(struct csv csv, struct record *record)
         fit.score =
             2 * ((double)most - (double)suspect) / (double)(rows + (record->fault != NULL)) +
             (double)numbers / (double)cells;
+    fit.count = mode;
     fit.is_exact = rows > 1 && most == rows;
     return fit;
+}
+
+/* Whether all records of the file have one length. */
+static bool is_rectangular(struct csv csv, char separator, struct record *record)
+{
+    csv.separator = separator;
+    const size_t count = nn_csv_next(&csv, record) ? record->count : 0;
+    while (nn_csv_next(&csv, record)) {
+        if (record->count != count)
+            return false;
+    }
+    return !record->fault;
 }
 
 static char detect_separator(struct csv csv, struct record *record)
 {
     struct fit best = {.width = 0};
-    char separator = ',';
+    char separator = ',', exact[8] = ""; /* those that split all rows of the sample alike */
 
     for (const char *candidate = "\t;,| "; *candidate; candidate++) {
         csv.separator = *candidate;
         const struct fit fit = try_separator(csv, record);
 
+        if (fit.is_exact && fit.score > 0)
+            exact[strlen(exact)] = *candidate;
         /* Cutting at a decimal comma makes numbers too, but does not split the header. */
         if (*candidate == ',' && best.is_exact && !fit.is_exact && fit.width < best.width)
             continue;
@@ -78,7 +94,32 @@ static char detect_separator(struct csv csv, struct record *record)
             separator = *candidate;
         }
     }
+    for (const char *other = exact; *other; other++) {
+        if (*other != separator && *other != ' ' && best.is_exact &&
+            !is_rectangular(csv, separator, record) && is_rectangular(csv, *other, record))
+            return *other;
+    }
     return separator;
+}
+
+/* The last cells of the sample may be empty because rows end in a separator, or because their
+ * columns have values only further down, or only in the training table. */
+static size_t full_width(const struct load *load, struct csv csv, struct fit fit,
+                         struct record *record)
+{
+    const struct nn_schema *schema = load->schema;
+    size_t width = fit.width;
+    char name[24];
+
+    for (size_t count = width + 1; schema->has_header && count <= fit.count; count++) {
+        snprintf(name, sizeof name, "#%zu", count);
+        width = nn_names_find_exact(&schema->names, name) == NAMES_NONE ? width : count;
+    }
+    while (width < fit.count && !load->is_matrix && nn_csv_next(&csv, record)) {
+        if (record->count == fit.count && record->used > width)
+            width = record->used;
+    }
+    return width;
 }
 
 /* A model of one feature may get just that column, whose commas and spaces separate nothing. */
@@ -270,12 +311,13 @@ struct csv nn_dialect_detect(const struct load *load, struct csv csv, size_t *wi
     if (!csv.separator)
         csv.separator =
             is_single_column(load, csv, &record) ? '\t' : detect_separator(csv, &record);
-    *width = try_separator(csv, &record).width;
+    const struct fit fit = try_separator(csv, &record);
     if (options->skip_lines == 0 && layout != NN_LAYOUT_EXACT &&
         !nn_dialect_has_row_names(load, csv, &record))
-        skip_titles(load, &csv, *width, &record);
+        skip_titles(load, &csv, fit.width, &record);
     if (options->skip_lines == 0 && layout == NN_LAYOUT_DETECT)
-        skip_group_titles(load, &csv, *width, &record);
+        skip_group_titles(load, &csv, fit.width, &record);
+    *width = full_width(load, csv, fit, &record);
     csv.pattern = find_pattern(load, csv, *width, &record);
     nn_record_close(&record);
     return csv;

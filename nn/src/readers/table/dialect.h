@@ -2,7 +2,8 @@
 #ifndef NN_DIALECT_H
 #define NN_DIALECT_H
 
-/* Finds a table's separator, width and first record from a sample of its records. */
+/* Finds a table's separator, width and first record from a sample of its records.  Where the sample
+ * leaves the separator or the width in doubt, all records decide. */
 
 #include "../data/load.h"
 #include "csv.h"

@@ -6,6 +6,7 @@
 #include "../data/layout.h"
 #include "../data/unusable.h"
 #include "../text/date.h"
+#include "extent.h"
 #include "fields.h"
 #include "hints.h"
 #include "profile.h"
@@ -61,9 +62,6 @@ int nn_encode_check_cells(const struct frame *frame, size_t idx)
                   "the header";
     else if (load->is_matrix && column->numbers == 0)
         problem = "is not a number; save the table without this column";
-    else if (load->fit && frame->header.present && column->texts == 1 && column->first_text == 0)
-        problem = "is not a number; if its row is a second header, remove that row or see "
-                  "data.csv.skip_lines";
     else if (load->fit && column->is_answer)
         problem = "is not a number; to predict classes, use label instead of target";
     else if (load->fit)
@@ -73,6 +71,80 @@ int nn_encode_check_cells(const struct frame *frame, size_t idx)
         return nn_frame_fail(frame, column->first_text, idx, problem);
     if (column->booleans > 0 && column->is_not_binary)
         return nn_frame_fail(frame, column->first_boolean, idx, problem);
+    return NN_OK;
+}
+
+/* Among numbers other than 0 and 1, yes and no are words like any other. */
+static bool has_boolean_words(const struct frame *frame, size_t idx,
+                              const struct schema_column *trained)
+{
+    if (frame->load->fit || !trained || !trained->has_range)
+        return frame->columns[idx].is_not_binary;
+    return (trained->low != 0 && trained->low != 1) || (trained->high != 0 && trained->high != 1);
+}
+
+/* Units below the names: the first row has several words among numbers, and no number. */
+static bool has_second_header(const struct frame *frame)
+{
+    size_t words = 0;
+
+    for (size_t i = 0; i < frame->width; i++) {
+        const struct frame_column *column = &frame->columns[i];
+
+        if (column->type == COLUMN_NUMBER && !isnan(*cell_at(frame, 0, i)))
+            return false;
+        words += column->type == COLUMN_NUMBER && column->texts > 0 && column->first_text == 0;
+    }
+    return words > 1 && frame->header.present;
+}
+
+/* Makes gaps of the words in a numeric column.  Of those that the model would learn from there may
+ * be only a few.  What remains is left to nn_encode_check_cells.  trained NULL: it is a target. */
+static int take_words(struct frame *frame, size_t idx, const struct schema_column *trained)
+{
+    const struct load *load = frame->load;
+    struct frame_column *column = &frame->columns[idx];
+    const bool is_new = trained && !unusable_is_training(load);
+    const bool takes_booleans = column->booleans > 0 && has_boolean_words(frame, idx, trained);
+    const struct frame_column counts = {
+        .numbers = column->numbers + (takes_booleans ? 0 : column->booleans),
+        .texts = column->texts + (takes_booleans ? column->booleans : 0)};
+    struct frame_walk walk = nn_frame_walk(frame);
+    struct names seen = {.count = 0};
+    bool is_header = false, has_other_unit = false;
+
+    if (column->type != COLUMN_NUMBER ||
+        (counts.texts == 0 && !(column->booleans > 0 && column->is_not_binary)) ||
+        load->options->refuse_missing || (!load->fit && load->schema->features.count == 0) ||
+        (!is_new && (column->malformed > 0 || !nn_frame_has_typos(&counts))))
+        return NN_OK;
+    while (!is_header && !has_other_unit && nn_frame_step(&walk)) {
+        const struct cell cell = nn_frame_cell(frame, &walk.record, idx);
+        float *value = cell_at(frame, walk.row, idx);
+
+        if (isnan(*value) ? nn_cell_is_missing(cell, load->options->csv.missing, true) ||
+                                nn_cell_is_error(cell, true)
+                          : !takes_booleans || nn_cell_boolean(cell) < 0)
+            continue;
+        *value = NAN;
+        nn_unusable_add(&column->unknowns, &seen, load, trained, cell);
+        is_header = nn_frame_repeats_header(frame, &walk.record) ||
+                    (walk.row == 0 && unusable_is_training(load) && has_second_header(frame));
+        has_other_unit = column->unit[0] && strchr("+-.0123456789", cell.at[0]);
+    }
+    nn_record_close(&walk.record);
+    nn_names_close(&seen);
+    if (is_header) {
+        return nn_frame_fail(
+            frame, walk.row, idx,
+            "is not a number; if its row is a second header, remove that row or see "
+            "data.csv.skip_lines");
+    }
+    column->first_text = walk.row;
+    column->texts = has_other_unit;
+    column->malformed = 0;
+    column->booleans = 0;
+    column->unknowns.known = counts.numbers;
     return NN_OK;
 }
 
@@ -124,9 +196,8 @@ static void check_default_label(const struct frame *frame)
 }
 
 /* Replaces a text column's codes with map[code].  Returns how many cells had no entry. */
-static uint64_t recode(struct frame *frame, size_t idx, const size_t *map)
+static uint64_t recode(struct frame *frame, size_t idx, const size_t *map, float none)
 {
-    const float none = frame->load->schema->is_robust ? FIELD_NONE : NAN;
     uint64_t unknown = 0;
 
     for (size_t row = 0; row < frame->rows; row++) {
@@ -145,10 +216,11 @@ static int recode_labels(struct frame *frame, size_t idx)
 {
     struct class_map map;
     size_t row = 0;
-    int err = nn_classes_map(&map, frame->load, &frame->columns[idx].values, frame->rows);
+    int err = nn_classes_map(&map, frame->load, &frame->columns[idx].values, frame->rows,
+                             frame->columns[idx].is_listed);
 
     if (!err)
-        recode(frame, idx, map.classes);
+        recode(frame, idx, map.classes, NAN);
     if (err && map.bad != NAMES_NONE) {
         while (*cell_at(frame, row, idx) != (float)map.bad)
             row++;
@@ -203,29 +275,27 @@ static int recode_categories(struct frame *frame, const struct feature *feature)
     const struct load *load = frame->load;
     const struct names *values = &frame->columns[feature->column].values;
     size_t *map = calloc(values->count + 1, sizeof *map);
+    struct frame_column *column = &frame->columns[feature->column];
+    struct unknowns *unknowns = &column->unknowns;
     const char *example = "";
+    /* A stopped run must get the samples that it began with, in which these are no gaps. */
+    const bool marks_none = load->schema->is_robust &&
+                            (feature->trained->is_open || load->source->answers != NN_UNLABELLED);
 
     if (!map)
         return load_no_memory(load);
     for (size_t i = values->count; i-- > 0;) {
         map[i] = nn_names_find(feature->categories, nn_names_at(values, i));
         example = map[i] == NAMES_NONE ? nn_names_at(values, i) : example;
+        unknowns->distinct += map[i] == NAMES_NONE;
     }
     if (load->fit)
         warn_of_rare_category(frame, feature->column);
-    const uint64_t unknown = recode(frame, feature->column, map);
+    const uint64_t unknown = recode(frame, feature->column, map, marks_none ? FIELD_NONE : NAN);
     free(map);
-    /* Where many categories were rare in training, most later ones may be new. */
-    const bool expects_known = !feature->trained->is_open || feature->trained->is_filled;
-    const uint64_t present = frame->rows - frame->columns[feature->column].missing;
-
-    if (feature->categories->count > 1 && expects_known &&
-        unusable_is_refused(load, unknown, present)) {
-        return nn_load_fail(load,
-                            "column '%.60s' has %" PRIu64 " of %" PRIu64 " values that were not "
-                            "seen in training, such as '%.60s'" UNUSABLE_REMEDY,
-                            nn_frame_name(frame, feature->column), unknown, present, example);
-    }
+    unknowns->cells = load->fit ? 0 : unknown;
+    unknowns->known = frame->rows - column->missing - unknown;
+    snprintf(unknowns->example, sizeof unknowns->example, "%.40s", example);
     /* Another constant, such as a year or a site, may change without harm. */
     if (unknown > 0 && feature->categories->count == 1 && unusable_is_checked(load) &&
         nn_hints_is_unit_name(nn_frame_name(frame, feature->column))) {
@@ -242,13 +312,6 @@ static int recode_categories(struct frame *frame, const struct feature *feature)
     if (unknown > 0 && load->options->refuse_missing)
         return nn_load_fail(load, "'%.60s' in column '%.60s' was not seen in training", example,
                             nn_frame_name(frame, feature->column));
-    if (unknown > 0) {
-        nn_note_warning(load->notes, load->path,
-                        "column '%s' has %" PRIu64
-                        " value%s not seen in training, such as '%s'; %s",
-                        nn_frame_name(frame, feature->column), unknown, plural(unknown), example,
-                        load->schema->is_robust ? "ignored" : "treated as missing");
-    }
     return NN_OK;
 }
 
@@ -259,7 +322,8 @@ static int check_symbol(const struct frame *frame, const struct feature *feature
     const struct schema_column *trained = feature->trained;
     const char *symbol = frame->columns[feature->column].symbol;
 
-    if (!symbol || !trained || strcmp(symbol, trained->unit) == 0)
+    if (!symbol || !trained || strcmp(symbol, trained->unit) == 0 ||
+        strstr(trained->symbols, symbol))
         return NN_OK;
     const bool had_no_fractions =
         trained->has_range && nn_schema_undo_log(trained, trained->high) > 2;
@@ -278,6 +342,7 @@ static int check_days(const struct frame *frame, size_t idx, const struct field 
     enum { SMALLER_MIN = 1000 };
     const struct schema_column *trained = field->column;
     double sum = 0, largest = 0;
+    uint64_t sizes = 0;
 
     if (trained->role != ROLE_NUMBER || !trained->has_range || !field->moments)
         return NN_OK;
@@ -285,10 +350,14 @@ static int check_days(const struct frame *frame, size_t idx, const struct field 
         const double value = (double)*cell_at(frame, row, idx);
 
         sum += isnan(value) ? 0 : value;
+        sizes += fabs(value) > 0;
         largest = fmax(largest, fabs(value));
     }
     const double seconds = DATE_DAY_SECONDS * sum / (double)frame->columns[idx].numbers;
-    if (largest > 0 && SMALLER_MIN * largest < nn_schema_undo_log(trained, field->moments->mean) &&
+    const bool was_seen = trained->has_extent && (largest >= trained->extent.small ||
+                                                  sizes <= trained->extent.small_count);
+    if (largest > 0 && !was_seen &&
+        SMALLER_MIN * largest < nn_schema_undo_log(trained, field->moments->mean) &&
         seconds <= nn_schema_undo_log(trained, trained->high)) {
         return nn_unusable_report(
             frame->load, true,
@@ -315,72 +384,15 @@ static int check_durations(const struct frame *frame, const struct selection *se
     return err;
 }
 
-/* Does this row, which is the first, give the model anything to predict from? */
-static bool has_features(const struct frame *frame, const struct selection *selection,
-                         const struct record *row)
-{
-    for (size_t i = 0; i < selection->feature_count; i++) {
-        const struct feature *feature = &selection->features[i];
-        const struct cell cell = nn_frame_cell(frame, row, feature->column);
-        const float value = *cell_at(frame, 0, feature->column);
-        const enum role role = feature->trained->role;
-        struct date date;
-
-        if (role == ROLE_TEXT && cell.len > 0)
-            return true;
-        if (role == ROLE_DATE &&
-            (nn_date_parse(cell, true, &date) || nn_date_parse(cell, false, &date)))
-            return true;
-        if (!isnan(value) && (role != ROLE_CATEGORY || value != FIELD_NONE))
-            return true;
-    }
-    return false;
-}
-
-static bool is_word(const struct frame *frame, const struct record *row, size_t column)
-{
-    const struct cell cell = nn_frame_cell(frame, row, column);
-
-    return !cell_is_value(cell) &&
-           !nn_cell_is_missing(cell, frame->load->options->csv.missing, true);
-}
-
-/* A unit in a numeric feature is no number, and so an error.  This finds a row whose units are all
- * in columns that are not parsed, such as the target.  Its prediction would shift all others. */
-static int check_second_header(const struct frame *frame, const struct selection *selection)
-{
-    struct frame_walk first = nn_frame_walk(frame), second = nn_frame_walk(frame);
-    const bool is_suspect = nn_frame_step(&first) &&
-                            !has_features(frame, selection, &first.record) &&
-                            nn_frame_step(&second) && nn_frame_step(&second);
-    int err = NN_OK;
-
-    for (size_t i = 0; is_suspect && !err && i < frame->width; i++) {
-        if (frame->columns[i].type == COLUMN_SKIPPED && is_word(frame, &first.record, i) &&
-            !is_word(frame, &second.record, i))
-            err = nn_frame_fail(frame, 0, i,
-                                "seems to belong to a second header, since its row has no "
-                                "features; remove that row" UNUSABLE_REMEDY);
-    }
-    nn_record_close(&first.record);
-    nn_record_close(&second.record);
-    return err;
-}
-
 /* For a table that a trained schema reads. */
 static int check_units(const struct frame *frame, const struct selection *selection, size_t inputs)
 {
-    const struct load *load = frame->load;
-    const bool keeps_every_row = load->source->answers == NN_UNLABELLED;
     int err = NN_OK;
 
     for (size_t i = 0; !err && i < selection->feature_count; i++)
         err = check_symbol(frame, &selection->features[i]);
     if (!err && frame->origin.format == ORIGIN_WORKBOOK)
         err = check_durations(frame, selection, inputs);
-    if (!err && keeps_every_row && frame->header.present && frame->origin.format != ORIGIN_JSON &&
-        unusable_is_checked(load))
-        err = check_second_header(frame, selection);
     return err;
 }
 
@@ -407,27 +419,57 @@ static void name_missing_categories(const struct frame *frame)
     nn_names_close(&columns);
 }
 
-static void summarize(const struct frame *frame, const struct selection *selection)
+/* One line counts the values that were filled in. */
+static void count_missing(const struct frame *frame, const struct selection *selection)
 {
+    enum { LIST_MAX = 256, ITEM_MAX = 72 };
     const struct load *load = frame->load;
-    struct names gaps = {.count = 0}, categorical = {.count = 0};
-    char text[CELL_TEXT_MAX + 64];
+    char list[LIST_MAX] = "", example[128] = "";
     uint64_t missing = 0;
+    size_t len = 0;
 
     for (size_t i = 0; i < selection->feature_count; i++) {
         const struct feature *feature = &selection->features[i];
+        const struct frame_column *column = &frame->columns[feature->column];
         const char *name = nn_frame_name(frame, feature->column);
-        const uint64_t count = frame->columns[feature->column].missing;
+        const uint64_t count = column->missing + column->unknowns.cells;
 
         missing += count;
-        if (count == frame->rows && (load->fit || load->mismatch)) {
+        if (count > 0 && len + ITEM_MAX < LIST_MAX)
+            len += (size_t)snprintf(list + len, ITEM_MAX, "%s%.40s (%" PRIu64 ")", len ? ", " : "",
+                                    name, count);
+        else if (count > 0)
+            snprintf(list + len, LIST_MAX - len, ", ...");
+        if (column->unknowns.cells > 0 && !example[0] &&
+            !(feature->trained && feature->trained->is_open))
+            snprintf(example, sizeof example, "; unknown values such as '%s' in '%.30s' count too",
+                     column->unknowns.example, name);
+    }
+    if (missing > 0) {
+        (example[0] ? nn_note_warning : nn_note)(
+            load->notes, load->path, "imputed %" PRIu64 " missing value%s%s: %s%s", missing,
+            plural(missing), load->schema->is_robust ? "" : " with the training mean", list,
+            example);
+    }
+}
+
+static void summarize(const struct frame *frame, const struct selection *selection)
+{
+    const struct load *load = frame->load;
+    struct names categorical = {.count = 0};
+    char text[CELL_TEXT_MAX + 64];
+
+    for (size_t i = 0; i < selection->feature_count; i++) {
+        const struct feature *feature = &selection->features[i];
+        const struct frame_column *column = &frame->columns[feature->column];
+        const char *name = nn_frame_name(frame, feature->column);
+
+        if (column->missing == frame->rows && (load->fit || load->mismatch)) {
             nn_note_warning(load->notes, load->path,
                             "column '%s' is empty; a model that never sees its values predicts "
                             "badly when it has them (see data.columns.drop)",
                             name);
         }
-        if (count > 0 && snprintf(text, sizeof text, "%s (%" PRIu64 ")", name, count) > 0)
-            nn_names_add(&gaps, text);
         if (feature->categories &&
             snprintf(text, sizeof text, "%s (%zu)", name, feature->categories->count) > 0)
             nn_names_add(&categorical, text);
@@ -435,12 +477,28 @@ static void summarize(const struct frame *frame, const struct selection *selecti
     if (load->fit && categorical.count > 0)
         nn_note(load->notes, load->path, "categorical columns: %s",
                 nn_names_show(&categorical, text));
-    if (missing > 0)
-        nn_note(load->notes, load->path, "imputed %" PRIu64 " missing value%s%s: %s", missing,
-                plural(missing), load->schema->is_robust ? "" : " with the training mean",
-                nn_names_show(&gaps, text));
-    nn_names_close(&gaps);
     nn_names_close(&categorical);
+}
+
+/* Training keeps their number, and later data is judged by it. */
+static int settle_unknowns(const struct frame *frame, const struct selection *selection)
+{
+    const struct load *load = frame->load;
+    int err = NN_OK;
+
+    for (size_t i = 0; !err && i < selection->feature_count; i++) {
+        const struct feature *feature = &selection->features[i];
+        const struct unknowns *unknowns = &frame->columns[feature->column].unknowns;
+
+        if (load->fit)
+            load->fit->columns[feature->column].unknown = unknowns->distinct;
+        else if (feature->trained)
+            err = nn_unusable_check_unknowns(load, nn_frame_name(frame, feature->column),
+                                             feature->trained, unknowns);
+    }
+    if (!err)
+        count_missing(frame, selection);
+    return err;
 }
 
 static void encode_row(const struct selection *selection, const float *row, float *to)
@@ -851,8 +909,14 @@ static int encode_frame(struct nn_dataset *data, struct frame *frame,
 
     data->element = NN_F32;
     data->targets = load->source->answers == NN_TARGETS ? (uint32_t)selection->answer_count : 0;
+    for (size_t i = 0; !err && i < selection->feature_count; i++)
+        err = take_words(frame, selection->features[i].column, selection->features[i].trained);
+    for (size_t i = 0; !err && i < selection->answer_count; i++)
+        err = take_words(frame, selection->answers[i], NULL);
     for (size_t i = 0; !err && i < frame->width; i++)
         err = nn_encode_check_cells(frame, i);
+    if (!err && load->fit && load_has_ranges(load))
+        err = nn_extent_fit(frame, selection);
     if (!err && load->fit && selection->answer_count == 1) {
         err = check_answer_varies(frame, selection->answers[0]);
         check_default_label(frame);
@@ -886,8 +950,9 @@ static int encode_frame(struct nn_dataset *data, struct frame *frame,
     summarize(frame, selection);
     if (load->fit)
         name_missing_categories(frame);
-    return load->schema->is_robust ? encode_fields(data, frame, selection)
-                                   : encode_rows(data, frame, selection);
+    err = load->schema->is_robust ? encode_fields(data, frame, selection)
+                                  : encode_rows(data, frame, selection);
+    return err ? err : settle_unknowns(frame, selection);
 }
 
 int nn_encode_table(struct nn_dataset *data, const struct load *load)

@@ -14,7 +14,9 @@
 
 /* What became of the cells of a date or text column. */
 struct outcome {
-    uint64_t valid, invalid, missing, ambiguous;
+    struct unknowns invalid;
+    struct names invalid_texts;
+    uint64_t missing, ambiguous;
     size_t first_invalid, first_missing, first_ambiguous; /* rows */
     bool counts_ms;
     uint64_t agreeing,
@@ -200,9 +202,11 @@ static void read_cell(const struct frame_walk *walk, const struct feature *featu
     } else if (!is_date) {
         read_words(feature->trained, cell, to, words);
     } else if (read_date(walk, feature, to, outcome)) {
-        outcome->valid++;
-    } else if (outcome->invalid++ == 0) {
-        outcome->first_invalid = walk->row;
+        outcome->invalid.known++;
+    } else {
+        outcome->first_invalid = outcome->invalid.cells == 0 ? walk->row : outcome->first_invalid;
+        nn_unusable_add(&outcome->invalid, &outcome->invalid_texts, walk->frame->load,
+                        feature->trained, cell);
     }
 }
 
@@ -291,7 +295,8 @@ static int report_order(const struct frame *frame, const struct feature *feature
         problem, sizeof problem,
         "has the %s first, but the column is read with the %s first; see data.columns.date_order",
         day_first ? "month" : "day", day_first ? "day" : "month");
-    if (outcome->agreeing == 0 && load->source->answers == NN_UNLABELLED)
+    if (outcome->agreeing == 0 && load->source->answers == NN_UNLABELLED &&
+        outcome->invalid.distinct > feature->trained->unknown)
         return nn_frame_fail(frame, outcome->first_swapped, feature->column, problem);
     nn_note_warning(load->notes, load->path, "the date in row %zu of column '%s' %s",
                     outcome->first_swapped + 1, nn_frame_name(frame, feature->column), problem);
@@ -354,15 +359,11 @@ static int report(const struct frame *frame, const struct feature *feature,
         return NN_EFORMAT;
     if (strict && outcome->missing > 0)
         return nn_frame_fail(frame, outcome->first_missing, feature->column, "is a missing value");
-    if (outcome->invalid > (strict ? 0 : outcome->valid))
+    if (strict ? outcome->invalid.cells > 0
+               : unusable_is_training(load) && outcome->invalid.cells > outcome->invalid.known)
         return nn_frame_fail(frame, outcome->first_invalid, feature->column, problem);
-    if (outcome->invalid > 0) {
-        nn_note_warning(load->notes, load->path,
-                        "column '%s' has %" PRIu64 " invalid date%s, first in row %zu; treated as "
-                        "missing",
-                        nn_frame_name(frame, feature->column), outcome->invalid,
-                        plural(outcome->invalid), outcome->first_invalid + 1);
-    }
+    frame->columns[feature->column].missing = outcome->missing;
+    frame->columns[feature->column].unknowns = outcome->invalid;
     return NN_OK;
 }
 
@@ -397,8 +398,11 @@ static int read_unparsed(struct nn_dataset *data, const struct frame *frame,
         count_elapsed(layout, sample);
     }
     int err = nn_frame_end(&walk);
-    for (size_t i = 0; !err && i < layout->count; i++)
-        err = report(frame, &selection->features[i], &outcomes[i]);
+    for (size_t i = 0; i < layout->count; i++) {
+        if (!err && !is_parsed(&selection->features[i]))
+            err = report(frame, &selection->features[i], &outcomes[i]);
+        nn_names_close(&outcomes[i].invalid_texts);
+    }
     free(outcomes);
     return err;
 }

@@ -224,6 +224,19 @@ static inline float count_number(struct frame *frame, struct pass *pass, size_t 
     return (float)value;
 }
 
+static void add_symbol(struct frame_column *column, struct cell number)
+{
+    const char first = number.at[number.at[0] == '-'], last = number.at[number.len - 1];
+    const bool is_plain = first >= '0' && first <= '9' && last >= '0' && last <= '9';
+    const char *symbol = is_plain ? NULL : nn_cell_symbol(number);
+    const size_t len = symbol ? strlen(column->symbols) : 0;
+
+    if (column->numbers == 0)
+        column->symbol = symbol;
+    if (symbol && !strstr(column->symbols, symbol))
+        snprintf(column->symbols + len, sizeof column->symbols - len, "%s", symbol);
+}
+
 static float parse_number(struct frame *frame, struct pass *pass, size_t idx, struct cell cell)
 {
     struct frame_column *column = &frame->columns[idx];
@@ -239,8 +252,7 @@ static float parse_number(struct frame *frame, struct pass *pass, size_t idx, st
         return NAN;
     }
     if (form && (isfinite((float)value) || (frame->load->is_f64 && isfinite(value)))) {
-        if (column->numbers == 0)
-            column->symbol = nn_cell_symbol(cell);
+        add_symbol(column, cell);
         count_number(frame, pass, idx, form, value);
         column->may_have_codes |= form == NUMBER_WHOLE
                                       ? nn_cell_has_code_spelling(bare, frame->decimal)
@@ -550,6 +562,7 @@ static void clear_counts(struct frame_column *column)
     nn_names_close(&column->values);
     *column = (struct frame_column){.type = before.type,
                                     .is_answer = before.is_answer,
+                                    .is_listed = before.is_listed,
                                     .detected = before.detected,
                                     .as_text = before.as_text};
     memcpy(column->unit, before.unit, sizeof column->unit);
@@ -585,9 +598,8 @@ static int read_rows(struct frame *frame, struct pass *pass, bool is_probe)
     const uint64_t limit =
         frame->totals_count > 0 ? frame->sample_count : frame->load->source->limit;
     struct record record = {.count = 0};
-    struct stray_quotes quotes = {.frame = frame};
     size_t released = 0;
-    int err = nn_stray_quotes_add_header(&quotes);
+    int err = NN_OK;
 
     begin_pass(frame, pass);
     while (!err && (limit == 0 || frame->rows < limit) && !(is_probe && has_probed(frame, pass)) &&
@@ -601,8 +613,6 @@ static int read_rows(struct frame *frame, struct pass *pass, bool is_probe)
         pass->line = record.line;
         track_footnotes(frame, pass, &record);
         err = parse_row(frame, pass, &record);
-        if (!err && csv_spans_lines(&pass->csv, &record))
-            err = nn_stray_quotes_add_row(&quotes, &record, &pass->csv);
         if (done - released > RELEASE_BYTES)
             file_release(&frame->text, &released, done);
     }
@@ -614,9 +624,6 @@ static int read_rows(struct frame *frame, struct pass *pass, bool is_probe)
         err = nn_load_fail_at(frame->load, record.line, 1, "%s", record.fault);
     else if (!err && frame->rows == 0)
         err = nn_origin_fail_empty(&frame->origin, "has a header but no rows");
-    if (!err && !is_probe)
-        err = nn_stray_quotes_report(&quotes);
-    nn_stray_quotes_close(&quotes);
     nn_record_close(&record);
     return err;
 }
@@ -654,6 +661,13 @@ static int refuse_decimal(const struct frame *frame, size_t row, size_t column)
               "--set data.csv.decimal=comma");
 }
 
+static int parse_with_commas(struct frame *frame, struct pass *pass)
+{
+    frame->decimal = ',';
+    nn_note(frame->load->notes, frame->load->path, "numbers were read with decimal commas");
+    return run_pass(frame, pass);
+}
+
 /* After a pass with decimal points: decides on the mark, and parses again if it is the comma. */
 static int settle_decimal(struct frame *frame, struct pass *pass)
 {
@@ -661,8 +675,15 @@ static int settle_decimal(struct frame *frame, struct pass *pass)
     const uint64_t grouped = pass->forms[NUMBER_GROUPED], ambiguous = pass->forms[NUMBER_AMBIGUOUS];
     /* A template says nothing about how another site writes its numbers. */
     const int trained = frame->load->mismatch ? 0 : frame->load->schema->decimal;
+    const bool is_like_training =
+        trained != 0 && frame->load->schema->grouped_separator == frame->body.separator;
 
     frame->decimal_seen = points + commas > 0;
+    /* A few rows may not show the mark of their table, so it holds until they contradict it. */
+    if (trained == ',' && points == 0 && (is_like_training || frame->body.separator != ','))
+        return parse_with_commas(frame, pass);
+    if (trained == '.' && commas == 0 && is_like_training)
+        return NN_OK;
     if (commas + grouped + ambiguous == 0 || (points > 0 && points >= commas))
         return NN_OK;
     if (commas == 0 && grouped == 0 && trained == 0 && may_group_with_points(frame)) {
@@ -680,9 +701,7 @@ static int settle_decimal(struct frame *frame, struct pass *pass)
         return NN_OK;
     if (commas > 0 ? ambiguous > 2 * (commas + grouped) : trained != ',')
         return refuse_decimal(frame, pass->row, pass->column);
-    frame->decimal = ',';
-    nn_note(frame->load->notes, frame->load->path, "numbers were read with decimal commas");
-    return run_pass(frame, pass);
+    return parse_with_commas(frame, pass);
 }
 
 static bool is_mostly_text(const struct frame *frame, const struct frame_column *column)
@@ -917,6 +936,10 @@ int nn_frame_parse(struct frame *frame)
         err = settle_types(frame, &pass);
     if (!err)
         err = settle_totals(frame, &pass);
+    if (!err)
+        err = nn_stray_quotes_check(frame, &pass.csv);
+    if (load->fit && pass.forms[NUMBER_GROUPED] > 0)
+        load->fit->grouped_separator = frame->body.separator;
     if (pass.forms[NUMBER_GROUPED] > 0)
         nn_note(load->notes, load->path, "'%c' was read as a thousands separator%s",
                 frame->decimal == '.' ? ',' : '.',
@@ -1019,31 +1042,55 @@ bool nn_frame_has_typos(const struct frame_column *column)
            (column->texts <= TYPOS_FEW || column->texts * TYPOS_ONE_IN <= column->numbers);
 }
 
-bool nn_frame_has_units(const struct frame_column *column)
+static bool is_word(const char *text)
+{
+    return !strpbrk(text, "0123456789");
+}
+
+/* What follows the number in all values, or with skips_words in all that have a digit; or NULL. */
+static const char *shared_unit(const struct frame_column *column, bool skips_words)
 {
     const char *unit = NULL;
+    size_t count = 0;
 
-    if (!column->detected || column->values.count < MEASUREMENTS_MIN)
-        return false;
-    for (size_t i = 0; i < column->values.count; i++) {
+    for (size_t i = 0; column->detected && i < column->values.count; i++) {
         const char *text = nn_names_at(&column->values, i);
         const struct cell number = {.at = text, .len = strspn(text, NUMBER_BYTES)};
 
+        if (skips_words && is_word(text))
+            continue;
         if (!nn_cell_is_number(number) || (unit && strcmp(unit, text + number.len) != 0))
-            return false;
+            return NULL;
         unit = text + number.len;
+        count++;
     }
-    return true;
+    return count >= MEASUREMENTS_MIN ? unit : NULL;
 }
 
-bool nn_frame_take_unit(struct frame_column *column)
+bool nn_frame_has_units(const struct frame_column *column)
 {
+    return shared_unit(column, false) != NULL;
+}
+
+bool nn_frame_take_unit(struct frame *frame, size_t idx)
+{
+    struct frame_column *column = &frame->columns[idx], counts = {.numbers = 0};
+    const bool is_feature = column->type == COLUMN_TEXT && !column->is_answer;
+    const char *unit = is_feature ? shared_unit(column, !frame->load->reads_as_before) : NULL;
+    const char *example = NULL;
     struct date date;
 
-    if (column->type != COLUMN_TEXT || column->is_answer || !nn_frame_has_units(column))
-        return false;
-    const char *text = nn_names_at(&column->values, 0), *unit = text + strspn(text, NUMBER_BYTES);
-    if (strlen(unit) >= sizeof column->unit || nn_date_parse(nn_cell_of(text), true, &date))
+    for (size_t row = 0; unit && row < frame->rows; row++) {
+        const float code = frame->cells[row * frame->width + idx];
+        const char *text = isnan(code) ? NULL : nn_names_at(&column->values, (size_t)code);
+
+        counts.texts += text && is_word(text);
+        counts.numbers += text && !is_word(text);
+        example = example || counts.numbers == 0 ? example : text;
+    }
+    if (!example || strlen(unit) >= sizeof column->unit ||
+        nn_date_parse(nn_cell_of(example), true, &date) ||
+        (counts.texts > 0 && (!*unit || !nn_frame_has_typos(&counts))))
         return false;
     memcpy(column->unit, unit, strlen(unit) + 1);
     column->type = COLUMN_NUMBER;

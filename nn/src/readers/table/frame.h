@@ -11,6 +11,7 @@
  * A matrix may not fit in memory, so its frame keeps only the cells of the latest row.
  */
 
+#include "../data/unusable.h"
 #include "header.h"
 #include "origin.h"
 
@@ -24,6 +25,7 @@ enum column_type {
 struct frame_column {
     enum column_type type;
     bool is_answer;
+    bool is_listed;                             /* in data.columns.categorical */
     bool detected;                              /* its type was AUTO */
     bool overflowed;                            /* TEXT: it has too many distinct values to keep */
     bool is_not_binary;                         /* NUMBER: it has a number other than 0 and 1 */
@@ -34,8 +36,10 @@ struct frame_column {
     uint64_t malformed; /* texts that are numbers with the other decimal mark, or out of range */
     uint64_t errors;    /* cells such as #DIV/0!, also counted as missing or as texts */
     uint64_t markers; /* missing cells that are not empty; in a text column, that could be words */
-    char unit[UNIT_BYTES_MAX]; /* NUMBER: what may follow each number, such as " mm" */
-    const char *symbol;        /* NUMBER: the first number's % or currency sign, or NULL */
+    char unit[UNIT_BYTES_MAX];    /* NUMBER: what may follow each number, such as " mm" */
+    const char *symbol;           /* NUMBER: the first number's % or currency sign, or NULL */
+    char symbols[UNIT_BYTES_MAX]; /* NUMBER: those of all numbers */
+    struct unknowns unknowns;     /* found while it is encoded, and not counted as `missing` */
     size_t first_text, first_boolean, first_missing; /* rows */
     struct frame_column *as_text; /* AUTO: its other reading, if it looks like text; else NULL */
     struct names values;          /* TEXT: in order of appearance */
@@ -105,14 +109,15 @@ int nn_frame_end(struct frame_walk *walk);
 /* Do the cells of a parsed column only rise, or only fall? */
 bool nn_frame_is_sorted(const struct frame *frame, size_t column);
 
-/* Is it a numeric column with a few typing errors? */
+/* Is it a numeric column with a few words or typing errors? */
 bool nn_frame_has_typos(const struct frame_column *column);
 
 /* Is it text only because its numbers end in a unit, as in "39.1 mm"? */
 bool nn_frame_has_units(const struct frame_column *column);
 
-/* If it is such a feature, makes it numeric for the next nn_frame_parse and returns true. */
-bool nn_frame_take_unit(struct frame_column *column);
+/* If it is such a feature, but for a few words, makes it numeric for the next nn_frame_parse and
+ * returns true. */
+bool nn_frame_take_unit(struct frame *frame, size_t idx);
 
 /* Whether a row has the names of all columns, as where two files were concatenated. */
 bool nn_frame_repeats_header(const struct frame *frame, const struct record *record);

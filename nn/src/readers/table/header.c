@@ -168,6 +168,19 @@ static bool is_numbered_header(const struct load *load, const struct evidence *e
            evidence->integers == 0;
 }
 
+/* For a trained model a word among numbers is a missing value, so that alone makes no header.  A
+ * header would have no number, gap or category. */
+static bool is_trained_row(const struct load *load, const struct record *first,
+                           const struct evidence *evidence)
+{
+    const struct nn_schema *schema = load->schema;
+    const bool has_gap = first->used < first->count && first->used < schema_feature_columns(schema);
+
+    return schema->names.count > 0 && evidence->text > 0 &&
+           (evidence->numbers > evidence->sequence || has_gap ||
+            (evidence->recurs && !schema->has_header));
+}
+
 static bool is_header(const struct load *load, const struct record *first,
                       const struct evidence *evidence)
 {
@@ -178,6 +191,8 @@ static bool is_header(const struct load *load, const struct record *first,
     if (load->options->csv.header != NN_HEADER_AUTO)
         return load->options->csv.header == NN_HEADER_YES;
     if (load->is_matrix && is_mistyped_row(first, evidence))
+        return false;
+    if (!known && is_trained_row(load, first, evidence))
         return false;
     if ((known && evidence->numbers < first->used) ||
         (evidence->text > 0 && evidence->numbers == evidence->sequence && evidence->numbers != 1))

@@ -290,6 +290,8 @@ static struct nn_column describe(const struct frame *frame, size_t idx)
 
     if (column->missing == frame->rows || column->type == COLUMN_SKIPPED)
         return out;
+    if (column->type == COLUMN_NUMBER) /* Its words will be gaps. */
+        out.missing += column->texts + (column->is_not_binary ? column->booleans : 0);
     if (column->type == COLUMN_TEXT)
         describe_text(&out, frame, idx);
     else
@@ -481,7 +483,7 @@ static int parse(struct frame *frame)
             column->type = COLUMN_TEXT;
             mixed = true;
         } else {
-            mixed |= nn_frame_take_unit(column);
+            mixed |= nn_frame_take_unit(frame, i);
         }
     }
     return mixed ? nn_frame_parse(frame) : err;

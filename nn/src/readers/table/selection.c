@@ -200,6 +200,7 @@ static int set_types(struct frame *frame, const char *list, enum column_type typ
         }
         if (!column->is_answer && (type != COLUMN_TEXT || column->type != COLUMN_SKIPPED))
             column->type = type;
+        column->is_listed |= type == COLUMN_TEXT && !frame->load->reads_as_before;
         if (idx == 0)
             frame->header.has_index = false; /* the user has decided what it is */
     }
@@ -266,7 +267,7 @@ static int fit_categories(struct schema_column *fitted, const struct frame *fram
     }
     if (load->fit->is_robust)
         err = nn_vocabulary_of_categories(fitted, frame, idx);
-    else if (!nn_names_sort(&fitted->categories, &column->values))
+    else if (!nn_names_sort(&fitted->categories, &column->values, column->is_listed))
         err = load_no_memory(load);
     const char *lookalike = nn_names_lookalike(&fitted->categories);
     if (lookalike) {
@@ -295,6 +296,8 @@ static int fit_column(struct selection *selection, struct frame *frame, size_t i
     if (load->fit->is_robust && fitted->role == ROLE_NUMBER)
         snprintf(fitted->unit, sizeof fitted->unit, "%s",
                  column->symbol && !column->unit[0] ? column->symbol : column->unit);
+    if (fitted->role == ROLE_NUMBER && strcmp(column->symbols, fitted->unit) != 0)
+        memcpy(fitted->symbols, column->symbols, sizeof fitted->symbols);
     if ((fitted->role == ROLE_CATEGORY || fitted->role == ROLE_TEXT) &&
         nn_text_column_check(frame, idx))
         return NN_EFORMAT;
@@ -311,7 +314,7 @@ static int parse_with_units(struct frame *frame)
     bool has_units = false;
 
     for (size_t i = 0; !err && frame->load->fit->is_robust && i < frame->width; i++)
-        has_units |= nn_frame_take_unit(&frame->columns[i]);
+        has_units |= nn_frame_take_unit(frame, i);
     return has_units ? nn_frame_parse(frame) : err;
 }
 

@@ -2,12 +2,17 @@
 #include "spellings.h"
 
 #include "../text/spelling.h"
+#include "../text/words.h"
 
 #include <math.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { LETTERS_MAX = 12 }; /* such as y and n, or grades; more in both cases are an alphabet */
+enum {
+    LETTERS_MAX = 12,      /* such as y and n, or grades; more in both cases are an alphabet */
+    SYMBOL_LETTERS_MAX = 3 /* in a label such as Cm or mM, whose case may have a meaning */
+};
 
 static const double z_score_min = 4.5;
 
@@ -161,42 +166,61 @@ static bool applies(const struct frame *frame, size_t idx)
 
 int nn_spellings_refuse_number(const struct frame *frame, size_t idx, const char *number)
 {
-    return nn_load_fail(frame->load,
-                        "column '%.60s' has the number '%.40s' in several spellings; if those are "
-                        "different codes, put a letter before each, and if they are the same, set "
-                        "data.csv.check to false",
-                        nn_frame_name(frame, idx), number);
+    return nn_load_fail(
+        frame->load,
+        "column '%.60s' has the number '%.40s' in several spellings; if those are "
+        "different codes, add it to data.columns.categorical, and if they are the same, set "
+        "data.csv.check to false",
+        nn_frame_name(frame, idx), number);
 }
 
-static int refuse_labels(const struct frame *frame, size_t idx, size_t feature,
-                         const struct groups *groups)
+/* A combining accent is no letter of its own, and neither is a no-break space. */
+static size_t count_letters(const char *key)
+{
+    size_t count = 0;
+
+    for (const unsigned char *at = (const unsigned char *)key; *at; at++)
+        count += (*at >= 'a' && *at <= 'z') || (*at >= 0xc3 && *at != 0xcc);
+    return count;
+}
+
+/* A bit for each of its first letters that is a capital. */
+static unsigned find_capitals(const char *text)
+{
+    char small[CELL_TEXT_MAX];
+    unsigned capitals = 0, letters = 0;
+
+    snprintf(small, sizeof small, "%s", text);
+    nn_words_fold(small);
+    for (size_t i = 0; text[i] && small[i] && letters <= SYMBOL_LETTERS_MAX; i++) {
+        const unsigned char byte = (unsigned char)text[i];
+        const bool is_ascii_capital = byte >= 'A' && byte <= 'Z';
+
+        letters +=
+            is_ascii_capital || (byte >= 'a' && byte <= 'z') || (byte >= 0xc3 && byte != 0xcc);
+        capitals |= (unsigned)(is_ascii_capital || text[i] != small[i]) << letters;
+    }
+    return capitals;
+}
+
+static int merge_labels(struct frame *frame, size_t idx, const struct groups *groups)
 {
     const struct names *values = &frame->columns[idx].values;
-    size_t example = 0;
 
-    while (groups->leaders[groups->of_value[example]] == example)
-        example++;
-    return nn_load_fail(frame->load,
-                        "column '%.30s' has labels such as '%.30s' and '%.30s', whose rows differ "
-                        "in '%.30s'; if they are different classes, set data.csv.check to false, "
-                        "and if not, spell them alike",
-                        nn_frame_name(frame, idx), nn_names_at(values, example),
-                        nn_names_at(values, groups->leaders[groups->of_value[example]]),
-                        nn_frame_name(frame, feature));
-}
+    for (size_t i = 0; load_refuses_doubts(frame->load) && i < values->count; i++) {
+        const char *key = nn_names_at(&groups->keys, groups->of_value[i]);
+        const char *label = nn_names_at(values, i);
+        const char *leader = nn_names_at(values, groups->leaders[groups->of_value[i]]);
 
-/* Labels whose features differ may be classes such as a and A, or come from two sources.  Text is
- * no evidence, since a whole row may be in capitals.  A sorted column, such as the time, only shows
- * that the spelling has changed. */
-static int merge_labels(struct frame *frame, size_t idx, const struct groups *groups,
-                        struct tally *tallies)
-{
-    for (size_t i = 0; load_refuses_doubts(frame->load) && i < frame->width; i++) {
-        const struct frame_column *column = &frame->columns[i];
-
-        if (column->type == COLUMN_NUMBER && !column->is_answer && !nn_frame_is_sorted(frame, i) &&
-            tells_apart(frame, idx, i, groups, tallies))
-            return refuse_labels(frame, idx, i, groups);
+        if (count_letters(key) <= SYMBOL_LETTERS_MAX &&
+            !nn_cell_is_in(nn_cell_of(key), "yes\nno") &&
+            find_capitals(label) != find_capitals(leader)) {
+            return nn_load_fail(frame->load,
+                                "column '%.30s' has the labels '%.30s' and '%.30s'; if they are "
+                                "different classes, set data.csv.check to false, and if they are "
+                                "one, spell them alike",
+                                nn_frame_name(frame, idx), label, leader);
+        }
     }
     return merge(frame, idx, groups);
 }
@@ -224,7 +248,7 @@ static int settle(struct frame *frame, size_t idx, const struct groups *groups)
 
     if (!tallies)
         return load_no_memory(frame->load);
-    const int err = frame->columns[idx].is_answer ? merge_labels(frame, idx, groups, tallies)
+    const int err = frame->columns[idx].is_answer ? merge_labels(frame, idx, groups)
                                                   : merge_unless_codes(frame, idx, groups, tallies);
     free(tallies);
     return err;
@@ -237,7 +261,8 @@ int nn_spellings_merge(struct frame *frame, size_t idx)
 
     if (!applies(frame, idx))
         return NN_OK;
-    const char *padded = load_refuses_doubts(frame->load) ? nn_names_padded_twin(values) : NULL;
+    const bool is_doubtful = load_refuses_doubts(frame->load) && !frame->columns[idx].is_listed;
+    const char *padded = is_doubtful ? nn_names_padded_twin(values) : NULL;
     if (padded)
         return nn_spellings_refuse_number(frame, idx, padded);
     size_t *rows = calloc(values->count + 1, sizeof *rows);

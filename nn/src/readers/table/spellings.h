@@ -12,7 +12,8 @@
 int nn_spellings_refuse_number(const struct frame *frame, size_t idx, const char *number);
 
 /* For training data: the most frequent spelling stands for the others, unless their answers differ.
- * It may merge the labels too, and refuses those whose spellings have different features. */
+ * Labels merge by their spelling alone, and short ones that differ in case are refused.  It may
+ * merge the labels too. */
 int nn_spellings_merge(struct frame *frame, size_t idx);
 
 /* For other data: a value that is not among the trained ones takes the spelling of one that is. */

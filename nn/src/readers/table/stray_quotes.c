@@ -1,33 +1,57 @@
 /* SPDX-License-Identifier: MIT */
 #include "stray_quotes.h"
 
+#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { MISFITS_ONE_IN = 10 }; /* a few of many merged rows may have faults of their own */
+enum {
+    MISFITS_ONE_IN = 3, /* some of the merged rows may have faults or words of their own */
+    CATEGORY_ROWS = 10, /* with so many rows for each, a further category is unlikely */
+    COMPARED_MAX = 8,
+    RANGE_ROWS_MIN = 10
+};
 
 struct quoted_column {
-    bool is_cleared;
-    uint64_t first_line, last_line; /* of its first suspect record; 0: it has none */
+    uint64_t bare, quoted; /* its cells of one line that are not empty */
+    bool has_text;         /* of several lines, which are not rows */
+    float low, high;       /* of its numbers */
+};
+
+struct check {
+    const struct frame *frame;
+    struct quoted_column *columns; /* (width) */
+};
+
+/* How the lines of a cell compare with the rows of the table. */
+enum likeness {
+    LINES_TEXT,
+    LINES_FIT,  /* they could be rows */
+    LINES_KNOWN /* they also have the categories of the other rows */
 };
 
 /* A record, and the quotes of one of its cells. */
 struct enclosure {
     const char *start, *opening, *closing, *end;
+    size_t column;
     bool is_header;
 };
 
-static bool has_line_break(const char *at, const char *end)
+static uint64_t count_line_breaks(const char *at, const char *end)
 {
-    return memchr(at, '\n', (size_t)(end - at)) || memchr(at, '\r', (size_t)(end - at));
+    uint64_t count = 0;
+
+    for (; at < end; at++)
+        count += *at == '\r' || (*at == '\n' && at[-1] != '\r');
+    return count;
 }
 
-/* false: the cell has only one line. */
-static bool find_quotes(struct enclosure *enclosure, struct cell cell)
+/* Returns the number of line breaks in the cell. */
+static uint64_t find_quotes(struct enclosure *enclosure, struct cell cell)
 {
     if (!cell.quoted)
-        return false;
+        return 0;
     /* Only the blanks that were trimmed lie between a cell and its quotes. */
     enclosure->opening = cell.at - 1;
     while (*enclosure->opening != '"')
@@ -35,7 +59,7 @@ static bool find_quotes(struct enclosure *enclosure, struct cell cell)
     enclosure->closing = cell.at + cell.len;
     while (*enclosure->closing != '"')
         enclosure->closing++;
-    return has_line_break(enclosure->opening, enclosure->closing);
+    return count_line_breaks(enclosure->opening, enclosure->closing);
 }
 
 /* Whether some separator in the text is neither a space nor followed by one. */
@@ -48,16 +72,12 @@ static bool has_tight_separator(const char *at, const char *end, char separator)
     return false;
 }
 
-/* Prose has spaces after its commas.  If the table has them too, only numbers tell its rows. */
-static bool may_be_prose(const struct enclosure *enclosure, const struct csv *body)
+/* Prose has spaces after its commas.  If the table has them too, only its values tell its rows. */
+static bool is_prose(const struct enclosure *enclosure, char separator)
 {
-    const char separator = body->separator;
-
-    if (has_tight_separator(enclosure->opening, enclosure->closing, separator))
-        return false;
-    return body->pattern.numeric == 0 ||
-           has_tight_separator(enclosure->start, enclosure->opening, separator) ||
-           has_tight_separator(enclosure->closing, enclosure->end, separator);
+    return !has_tight_separator(enclosure->opening, enclosure->closing, separator) &&
+           (has_tight_separator(enclosure->start, enclosure->opening, separator) ||
+            has_tight_separator(enclosure->closing, enclosure->end, separator));
 }
 
 /* The record without the two quotes, for the caller to free.  NULL: out of memory. */
@@ -77,124 +97,130 @@ static char *copy_unquoted(const struct enclosure *enclosure, size_t *len)
     return text;
 }
 
-static bool has_rows(const struct frame *frame, const char *text, size_t len, bool has_header)
+/* The values that a column is limited to, or NULL. */
+static const struct names *categories_of(const struct frame *frame, size_t idx)
 {
+    const struct nn_schema *schema = frame->load->schema;
+    const struct frame_column *column = &frame->columns[idx];
+    const size_t trained = nn_names_find(&schema->names, nn_names_at(&frame->header.names, idx));
+
+    if (column->type != COLUMN_TEXT)
+        return NULL;
+    if (column->values.count *
+            (column->values.count < CATEGORY_ROWS ? column->values.count : CATEGORY_ROWS) <=
+        frame->rows)
+        return &column->values;
+    return trained != NAMES_NONE && schema->columns[trained].role == ROLE_CATEGORY &&
+                   !schema->columns[trained].is_open
+               ? &schema->columns[trained].categories
+               : NULL;
+}
+
+static enum likeness compare_cell(const struct check *check, size_t idx, struct cell cell)
+{
+    const struct frame *frame = check->frame;
+    const struct quoted_column *column = &check->columns[idx];
+    const struct names *categories = categories_of(frame, idx);
+    const double margin = (double)column->high - (double)column->low;
+    char text[CELL_TEXT_MAX];
+    double value;
+
+    if (nn_cell_is_missing(cell, frame->load->options->csv.missing, false))
+        return LINES_FIT;
+    if (categories)
+        return nn_names_find_exact(categories, nn_cell_text(cell, text)) == NAMES_NONE
+                   ? LINES_TEXT
+                   : LINES_KNOWN;
+    if (!(margin > 0) || !nn_cell_number(cell, frame->decimal, &value))
+        return LINES_FIT;
+    const bool is_far =
+        value < (double)column->low - margin || value > (double)column->high + margin;
+    const bool is_padded = cell_has_leading_zero(cell) && !frame->columns[idx].may_have_codes;
+    return is_far || is_padded ? LINES_TEXT : LINES_FIT;
+}
+
+/* `text` is the record without the quotes. */
+static enum likeness compare_lines(const struct check *check, const struct enclosure *enclosure,
+                                   const char *text, size_t len)
+{
+    const struct frame *frame = check->frame;
     struct csv csv = {.at = text,
                       .end = text + len,
                       .separator = frame->body.separator,
                       .has_no_comments = frame->body.has_no_comments};
     struct row_pattern pattern = frame->body.pattern;
     struct record record = {.count = 0};
-    uint64_t rows = 0, misfits = 0;
+    uint64_t rows = 0, misfits = 0, cells[LINES_KNOWN + 1] = {0};
 
     pattern.width = frame->width;
-    for (bool is_header = has_header; nn_csv_next(&csv, &record); is_header = false) {
+    for (bool is_header = enclosure->is_header; nn_csv_next(&csv, &record); is_header = false) {
         pattern.numeric = is_header ? 0 : frame->body.pattern.numeric;
-        if (nn_record_fits(&record, &pattern))
-            rows++;
-        else
-            misfits++;
+        const bool fits = nn_record_fits(&record, &pattern);
+
+        rows += fits;
+        misfits += !fits;
+        for (size_t i = 0; fits && !is_header && i < frame->width; i++) {
+            /* The other cells are those of the merged row, and so prove nothing. */
+            const bool is_enclosed = i < enclosure->column ? rows + misfits > 1 : csv.at < csv.end;
+
+            if (is_enclosed && i != enclosure->column)
+                cells[compare_cell(check, i, record.cells[i])]++;
+        }
     }
     const bool is_well_formed = !record.fault;
     nn_record_close(&record);
-    return is_well_formed && rows >= 2 && misfits * MISFITS_ONE_IN <= rows + misfits;
+    if (!is_well_formed || rows < 2 || misfits * MISFITS_ONE_IN > rows + misfits)
+        return LINES_TEXT;
+    if (cells[LINES_TEXT] > cells[LINES_KNOWN])
+        return count_line_breaks(enclosure->opening, enclosure->closing) > 1 ? LINES_FIT
+                                                                             : LINES_TEXT;
+    return cells[LINES_KNOWN] > 0 ? LINES_KNOWN : LINES_FIT;
 }
 
-static int judge(const struct frame *frame, const struct enclosure *enclosure, bool *is_suspect)
+static int compare(const struct check *check, const struct enclosure *enclosure, enum likeness *out)
 {
+    const struct csv *body = &check->frame->body;
     size_t len;
 
-    *is_suspect = false;
-    if (may_be_prose(enclosure, &frame->body))
+    *out = LINES_TEXT;
+    if (is_prose(enclosure, body->separator))
         return NN_OK;
     char *text = copy_unquoted(enclosure, &len);
     if (!text)
-        return load_no_memory(frame->load);
-    *is_suspect = has_rows(frame, text, len, enclosure->is_header);
+        return load_no_memory(check->frame->load);
+    *out = compare_lines(check, enclosure, text, len);
     free(text);
+    if (*out == LINES_FIT && body->pattern.numeric == 0 &&
+        !has_tight_separator(enclosure->opening, enclosure->closing, body->separator))
+        *out = LINES_TEXT;
     return NN_OK;
 }
 
-/* Judging a cell splits its whole record again, so only one cell of a record is judged. */
-static int add_record(struct stray_quotes *quotes, const struct record *record,
-                      const struct csv *after, bool is_header)
+static bool is_suspect(const struct check *check, const struct enclosure *enclosure,
+                       enum likeness likeness)
 {
-    const struct frame *frame = quotes->frame;
-    const struct nn_contents *contents = frame->load->contents;
-    struct enclosure enclosure = {.start = record->start, .end = after->at, .is_header = is_header};
+    const struct frame *frame = check->frame;
+    const struct quoted_column *column = &check->columns[enclosure->column];
+    const uint64_t line_breaks = count_line_breaks(enclosure->opening, enclosure->closing);
+    const uint64_t trained = frame->load->fit ? 0 : frame->load->schema->line_breaks;
 
-    if (frame->width < 2 || (contents && contents->has_exact_quotes))
-        return NN_OK;
-    if (!quotes->columns)
-        quotes->columns = calloc(frame->width, sizeof *quotes->columns);
-    if (!quotes->columns)
-        return load_no_memory(frame->load);
-    for (size_t i = 0; i < frame->width && i < record->count; i++) {
-        struct quoted_column *column = &quotes->columns[i];
-        bool is_suspect;
-
-        if (column->is_cleared || !find_quotes(&enclosure, record->cells[i]))
-            continue;
-        const int err = judge(frame, &enclosure, &is_suspect);
-        /* A name of several lines says nothing about the cells below it. */
-        column->is_cleared = !is_suspect && !is_header;
-        if (is_suspect && column->first_line == 0) {
-            column->first_line = record->line;
-            column->last_line = after->line - 1;
-        }
-        return err;
-    }
-    return NN_OK;
+    if (frame->width == 1)
+        return line_breaks > 2 * trained && !enclosure->is_header;
+    if (line_breaks > 1 || enclosure->is_header)
+        return likeness != LINES_TEXT;
+    return trained == 0 &&
+           (likeness == LINES_KNOWN || (likeness == LINES_FIT && !column->has_text));
 }
 
-int nn_stray_quotes_add_header(struct stray_quotes *quotes)
+static int report(const struct load *load, const struct record *record, const struct csv *after,
+                  size_t column)
 {
-    const struct frame *frame = quotes->frame;
-    struct csv csv = frame->head;
-    struct record record = {.count = 0};
-    int err = NN_OK;
-
-    csv.end = frame->body.at;
-    if (frame->origin.format == ORIGIN_TEXT && nn_csv_next(&csv, &record) &&
-        csv_spans_lines(&csv, &record))
-        err = add_record(quotes, &record, &csv, true);
-    nn_record_close(&record);
-    return err;
-}
-
-int nn_stray_quotes_add_row(struct stray_quotes *quotes, const struct record *record,
-                            const struct csv *after)
-{
-    return add_record(quotes, record, after, false);
-}
-
-/* NULL: there is none. */
-static const struct quoted_column *first_suspect(const struct stray_quotes *quotes)
-{
-    const struct quoted_column *first = NULL;
-
-    for (size_t i = 0; quotes->columns && i < quotes->frame->width; i++) {
-        const struct quoted_column *column = &quotes->columns[i];
-
-        if (!column->is_cleared && column->first_line > 0 &&
-            (!first || column->first_line < first->first_line))
-            first = column;
-    }
-    return first;
-}
-
-int nn_stray_quotes_report(const struct stray_quotes *quotes)
-{
-    const struct load *load = quotes->frame->load;
-    const struct quoted_column *column = first_suspect(quotes);
     char problem[sizeof load->error->text];
 
-    if (!column)
-        return NN_OK;
     snprintf(problem, sizeof problem,
              "lines %" PRIu64 " to %" PRIu64 " look like rows, but two quotes in column %zu join "
              "them into one; remove the quotes, or double each and put its cell in quotes",
-             column->first_line, column->last_line, (size_t)(column - quotes->columns) + 1);
+             record->line, after->line - 1, column + 1);
     if (load->options->csv.is_unchecked || load->options->accepts_unusable) {
         nn_note_warning(load->notes, load->path, "%s", problem);
         return NN_OK;
@@ -204,8 +230,86 @@ int nn_stray_quotes_report(const struct stray_quotes *quotes)
                                         : "; if they are one row, set data.csv.check to false");
 }
 
-void nn_stray_quotes_close(struct stray_quotes *quotes)
+/* Comparing a cell splits its whole record again, so only a few cells of a record are compared. */
+static int visit(const struct check *check, const struct record *record, const struct csv *after,
+                 bool is_judging)
 {
-    free(quotes->columns);
-    quotes->columns = NULL;
+    const struct frame *frame = check->frame;
+    struct nn_schema *fit = frame->load->fit;
+    struct enclosure enclosure = {
+        .start = record->start, .end = after->at, .is_header = record->start < frame->body.at};
+    size_t compared = 0;
+
+    for (size_t i = 0; i < frame->width && i < record->count; i++) {
+        struct quoted_column *column = &check->columns[i];
+        const struct cell cell = record->cells[i];
+        const uint64_t line_breaks = find_quotes(&enclosure, cell);
+        enum likeness likeness;
+
+        if (line_breaks == 0 && cell.len > 0 && !enclosure.is_header)
+            *(cell.quoted ? &column->quoted : &column->bare) += 1;
+        if (fit && line_breaks > fit->line_breaks && !enclosure.is_header)
+            fit->line_breaks = line_breaks;
+        if (line_breaks == 0 || after->counts_records || ++compared > COMPARED_MAX)
+            continue;
+        enclosure.column = i;
+        const int err = compare(check, &enclosure, &likeness);
+        if (err)
+            return err;
+        /* A name of several lines says nothing about the cells below it. */
+        column->has_text |= likeness == LINES_TEXT && !enclosure.is_header;
+        if (!is_judging || (column->bare == 0 && column->quoted > 0))
+            continue;
+        if (is_suspect(check, &enclosure, likeness))
+            return report(frame->load, record, after, i);
+        if (likeness != LINES_TEXT || frame->width == 1) {
+            nn_note_warning(frame->load->notes, frame->load->path,
+                            "column %zu has texts whose lines could be rows; each was read as one "
+                            "cell, so check its quotes if rows are missing",
+                            i + 1);
+        }
+    }
+    return NN_OK;
+}
+
+static void find_ranges(const struct check *check)
+{
+    const struct frame *frame = check->frame;
+
+    for (size_t i = 0; i < frame->width; i++) {
+        const bool has_range = frame->columns[i].type == COLUMN_NUMBER && !frame->load->is_matrix &&
+                               frame->columns[i].numbers >= RANGE_ROWS_MIN;
+        struct quoted_column *column = &check->columns[i];
+
+        column->low = column->high = NAN;
+        for (size_t row = 0; has_range && row < frame->rows; row++) {
+            column->low = fminf(column->low, frame->cells[row * frame->width + i]);
+            column->high = fmaxf(column->high, frame->cells[row * frame->width + i]);
+        }
+    }
+}
+
+int nn_stray_quotes_check(const struct frame *frame, const struct csv *end)
+{
+    const struct nn_contents *contents = frame->load->contents;
+    const bool may_be_stray = !end->counts_records && !(contents && contents->has_exact_quotes);
+    const bool has_header = frame->origin.format == ORIGIN_TEXT && frame->head.at < frame->body.at;
+    struct record record = {.count = 0};
+    int err = NN_OK;
+
+    if (end->line_breaks == 0 || !(may_be_stray || frame->load->fit))
+        return NN_OK;
+    const struct check check = {frame, calloc(frame->width, sizeof *check.columns)};
+    if (!check.columns)
+        return load_no_memory(frame->load);
+    find_ranges(&check);
+    for (int pass = 0; pass <= may_be_stray; pass++) {
+        struct csv csv = has_header ? frame->head : frame->body;
+
+        while (!err && csv.line < end->line && nn_csv_next(&csv, &record))
+            err = visit(&check, &record, &csv, pass > 0);
+    }
+    nn_record_close(&record);
+    free(check.columns);
+    return err;
 }

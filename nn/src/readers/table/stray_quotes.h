@@ -7,28 +7,17 @@
  *
  * DESIGN: a record with a cell of several lines is split again without that cell's quotes.  It is
  * suspect if its lines then are rows of the table: they have its width, and numbers in its numeric
- * columns.  Among many genuine texts a few pass that test by chance, so a single cell of several
- * lines that fails it clears its whole column.  In a table of one column, any line would be a row,
- * so nothing is suspect there.
+ * columns.  Two lines of genuine text can pass that test by chance, so their cells must also be
+ * like those of the whole columns.  In a table of one column any line is a row, so there the
+ * training table decides how many lines a text may have.  No quote is stray if all cells of its
+ * column have quotes.
  */
 
 #include "frame.h"
 
-/* For one pass over the rows.  It starts zeroed but for the frame. */
-struct stray_quotes {
-    const struct frame *frame;
-    struct quoted_column *columns; /* (width); NULL until a cell has several lines */
-};
-
-/* These fail only for lack of memory.  A row spans lines, and `after` is the position behind it. */
-int nn_stray_quotes_add_header(struct stray_quotes *quotes);
-int nn_stray_quotes_add_row(struct stray_quotes *quotes, const struct record *record,
-                            const struct csv *after);
-
-/* After the last row, refuses the first suspect record.  A run that has begun keeps its reading, so
- * that gets a warning instead, as does a table that is not to be checked. */
-int nn_stray_quotes_report(const struct stray_quotes *quotes);
-
-void nn_stray_quotes_close(struct stray_quotes *quotes);
+/* Refuses the first suspect record of a parsed frame, whose rows end at `end`.  A run that has
+ * begun keeps its reading, so that gets a warning instead, as does a table that is not to be
+ * checked.  A schema that is being fitted gets its line_breaks. */
+int nn_stray_quotes_check(const struct frame *frame, const struct csv *end);
 
 #endif

@@ -40,7 +40,7 @@ static int by_frequency(const void *left, const void *right)
 /* Keeps key words and the most frequent values.  Sorts the tallies, one for each value, in that
  * order. */
 static int keep(struct schema_column *fitted, const struct load *load, const struct names *values,
-                struct tally *tallies, size_t rows_min)
+                struct tally *tallies, size_t rows_min, bool keeps_codes)
 {
     const uint32_t wanted = load->options->robust.vocabulary;
     const size_t limit = wanted > 0 ? wanted : NN_VOCABULARY_DEFAULT;
@@ -57,7 +57,7 @@ static int keep(struct schema_column *fitted, const struct load *load, const str
         fitted->categories = kept;
         return NN_OK;
     }
-    ok = ok && nn_names_sort(&fitted->categories, &kept);
+    ok = ok && nn_names_sort(&fitted->categories, &kept, keeps_codes);
     nn_names_close(&kept);
     return ok ? NN_OK : load_no_memory(load);
 }
@@ -76,7 +76,7 @@ int nn_vocabulary_of_categories(struct schema_column *fitted, const struct frame
         if (!isnan(code))
             tallies[(size_t)code].rows++;
     }
-    const int err = keep(fitted, load, values, tallies, 0);
+    const int err = keep(fitted, load, values, tallies, 0, frame->columns[idx].is_listed);
     /* An input that is nearly always 1 acts as a bias, which a new category would take away. */
     if (!err && 2 * tallies[0].rows > frame->rows) {
         fitted->common = nn_names_find(&fitted->categories, nn_names_at(values, tallies[0].idx));
@@ -211,7 +211,8 @@ static int choose_words(struct schema_column *fitted, const struct frame *frame,
         census->tallies[i].is_key =
             census->tallies[i].rows >= WORD_ROWS_MIN && is_key_word(census->groups, i, recurring);
     fitted->word_scale = census->groups != NULL; /* until it is fitted */
-    const int err = keep(fitted, frame->load, &census->words, census->tallies, WORD_ROWS_MIN);
+    const int err =
+        keep(fitted, frame->load, &census->words, census->tallies, WORD_ROWS_MIN, false);
     if (!err && census->groups)
         weigh_words(fitted, census->tallies, frame->rows);
     return err;

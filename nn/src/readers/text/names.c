@@ -167,8 +167,9 @@ static int compare(const void *left, const void *right)
     return a->value < b->value ? -1 : a->value > b->value ? 1 : strcmp(a->name, b->name);
 }
 
-bool nn_names_sort(struct names *out, const struct names *names)
+bool nn_names_sort(struct names *out, const struct names *names, bool keeps_codes)
 {
+    const bool keeps_all = keeps_codes && nn_names_padded_twin(names);
     const size_t count = names->count;
     struct sort_key *keys = calloc(count + 1, sizeof *keys);
     bool ok = true;
@@ -179,7 +180,7 @@ bool nn_names_sort(struct names *out, const struct names *names)
         keys[i] = (struct sort_key){value_of(nn_names_at(names, i)), nn_names_at(names, i)};
     qsort(keys, count, sizeof *keys, compare);
     for (size_t i = 0; ok && i < count; i++) {
-        if (i == 0 || !isfinite(keys[i].value) || keys[i].value > keys[i - 1].value)
+        if (i == 0 || keeps_all || !isfinite(keys[i].value) || keys[i].value > keys[i - 1].value)
             ok = nn_names_add(out, keys[i].name) != NAMES_NONE;
     }
     free(keys);

@@ -40,9 +40,9 @@ const char *nn_names_lookalike(const struct names *names);
  */
 const char *nn_names_padded_twin(const struct names *names);
 
-/* Fills the empty set `out`: numbers by value (1 and 1.0 merge), then text by code point.  false:
- * out of memory. */
-bool nn_names_sort(struct names *out, const struct names *names);
+/* Fills the empty set `out`: numbers by value (1 and 1.0 merge), then text by code point.  With
+ * keeps_codes, none merge if there is such a twin.  false: out of memory. */
+bool nn_names_sort(struct names *out, const struct names *names, bool keeps_codes);
 
 /* "a, b, c, ..." for a message. */
 enum { NAMES_SHOWN_MAX = 128 };
