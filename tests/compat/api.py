@@ -4,7 +4,8 @@ import re
 
 MAY_GROW = {"NN_KINDS", "NN_LOSSES", "RDT_CC_MAX"}
 # Functions, structs and fields.  The changelog gives the upgrade step for each of these.
-REMOVED = set()
+REMOVED = {"all_formats", "legacy_tables"}
+MOVED = {"skip_bad"}  # It followed one of those.
 
 
 def declarations(header):
@@ -42,7 +43,8 @@ def fields(text):
         for field in field_names(body):
             if field in REMOVED:
                 continue
-            yield require(f"offsetof(struct {name}, {field}) == offsetof(struct old_{name}, {field})")
+            if field not in MOVED:
+                yield require(f"offsetof(struct {name}, {field}) == offsetof(struct old_{name}, {field})")
             yield require(f"_Generic(&new_{name}.{field}, __typeof__(&old_{name}.{field}): 1, default: 0)")
 
 

@@ -139,7 +139,6 @@ struct nn_pixels {
 
 struct nn_image_options {
     struct nn_pixels pixels;
-    bool all_formats;  /* reserved, and ignored */
     bool skip_bad;     /* leave out images that cannot be read, instead of failing */
     const char *cache; /* a directory for decoded images, created if need be; NULL or "": none */
     uint64_t cache_bytes_max;
@@ -180,7 +179,6 @@ struct nn_data_options {
     bool binary;           /* one output decides between two classes: labels become targets */
     struct nn_csv csv;
     bool refuse_missing; /* a missing value is an error instead of being imputed */
-    bool legacy_tables;  /* reserved, and ignored */
     struct nn_split split;
 
     /* Used only to fit a schema. */
@@ -198,7 +196,7 @@ struct nn_data_options {
     /* A list such as ".png".  A labelled folder that has such images gives only those. */
     const char *image_suffixes;
 
-    /* For test data and new samples, which are refused if most of a column is unusable, if their
+    /* For test data and new samples, which are refused if a column was recoded, if their
      * units or types contradict the schema, or if their columns have other names. */
     bool accepts_unusable; /* the first two only get a warning */
     bool accepts_renamed;  /* such columns are matched by position, with a warning */
