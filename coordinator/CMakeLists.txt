@@ -133,7 +133,7 @@ add_library(coordinator_run STATIC start_node_script.c
   matmul/options.c matmul/result_files.c matmul/stored_product.c matmul/summary.c matmul/tracker.c matmul/tree_advice.c
   matmul/records/id_repeats.c matmul/records/id_warnings.c
   matmul/records/input_request.c matmul/records/record_child.c matmul/records/record_copy.c
-  matmul/records/archive_names.c matmul/records/id_column.c matmul/records/other_files.c
+  matmul/records/archive_names.c matmul/records/other_files.c
   matmul/records/record_source.c matmul/records/record_stream.c matmul/records/row_ids.c matmul/records/shard_list.c
   matmul/records/shard_order.c
   matmul/records/folder_child.c matmul/work_choice.c matmul/name_pairing.c)

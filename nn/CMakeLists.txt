@@ -93,7 +93,7 @@ nn_sources(nn_readers readers/loader channels.c column_sample.c folder.c image_c
   image_survey.c image_table.c images.c inspect.c inspect_images.c layout.c matrix_columns.c
   matrix_lines.c matrix_table.c pipeline.c pixel_order.c plain.c quantiles.c ranges.c
   record_arrays.c record_format.c record_request.c records.c robust.c rows.c scaling.c source.c
-  histograms.c split.c split_names.c)
+  histograms.c split.c split_names.c suspects.c)
 
 set(NN_READER_LIBRARIES PkgConfig::JANSSON PkgConfig::XXHASH ZLIB::ZLIB ${CMAKE_DL_LIBS} m)
 target_link_libraries(nn_readers PUBLIC nn PRIVATE ${NN_READER_LIBRARIES})

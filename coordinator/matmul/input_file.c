@@ -572,7 +572,7 @@ bool input_file_check_id_column(const struct input_file *file)
     const struct nn_records_info *info = &file->source.info;
     const struct input_view view = input_view_of(file);
     const struct matrix_file array = array_of(&view);
-    const size_t rows = view.shape[0] < ID_COLUMN_ROWS ? view.shape[0] : ID_COLUMN_ROWS;
+    const size_t rows = view.shape[0] < NN_SUSPECTS_ROWS ? view.shape[0] : NN_SUSPECTS_ROWS;
     const size_t cols = view.shape[1], row_len = cols * sizeof(double);
     const bool has_chosen_columns = file->is_table || info->names != 0;
     const bool declines_ids = request->options.id && strcmp(request->options.id, "none") == 0;
@@ -581,19 +581,22 @@ bool input_file_check_id_column(const struct input_file *file)
     if (has_chosen_columns || declines_ids || has_own_ids || cols > COLS_MAX)
         return true;
     double *values = malloc(rows * row_len);
-    if (!values)
-        return input_lack_memory(request);
+    char *suspects = calloc(cols + 1, 1);
+    const bool has_memory = values && suspects;
+
     /* The search itself reports a file that cannot be read. */
-    const int err =
-        matrix_file_read(&array, true, &(struct panel){0, rows, row_len, row_len}, values);
-    const size_t col = err ? cols : id_column_find(values, rows, cols);
-    free(values);
-    if (col < cols) {
+    if (has_memory &&
+        matrix_file_read(&array, true, &(struct panel){0, rows, row_len, row_len}, values) == 0)
+        nn_suspects_find(values, rows, cols, NULL, suspects);
+    const char *suspect = has_memory ? strchr(suspects, NN_SUSPECT_IDS) : NULL;
+    if (suspect) {
         failure_doubt(
             file->failure,
             "%.400s: column %zu of the vectors, counting from 0, has integers that look "
             "like ids or labels; save the vectors without it, or if it is a feature, add %s none",
-            file->path, col, request->options.id_option);
+            file->path, (size_t)(suspect - suspects), request->options.id_option);
     }
-    return true;
+    free(values);
+    free(suspects);
+    return has_memory || input_lack_memory(request);
 }

@@ -20,6 +20,14 @@ set_source_files_properties(cards.c memory.c model.c predict.c sample_file.c PRO
 # A second library has those readers, for a prediction that is given a path.
 add_compute_library(gradwire_files sample_file.c)
 
+# The coordinator's Python child loads this one, so it is small, and never has a sanitizer.
+add_library(gradwire_suspects SHARED ../../nn/src/readers/loader/suspects.c)
+target_include_directories(gradwire_suspects PRIVATE ../../nn/include)
+target_link_libraries(gradwire_suspects PRIVATE m)
+set_target_properties(gradwire_suspects PROPERTIES LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/lib)
+add_dependencies(coordinator gradwire_suspects)
+add_dependencies(gradwire_compute gradwire_suspects)
+
 # Matrices take the code of the service's client and of the service; see matrices/local_service.h.
 add_library(compute_matrices OBJECT matrices/card_product.c matrices/local_devices.c matrices/local_run.c
   matrices/local_service.c matrices/short_calls.c
@@ -40,6 +48,6 @@ if(TARGET rdt_shared)
   set(wheel_only COMPONENT python EXCLUDE_FROM_ALL)
   install(TARGETS coordinator node RUNTIME DESTINATION gradwire/bin ${wheel_only})
   install(FILES $<TARGET_FILE:gradwire> DESTINATION gradwire/lib RENAME libgradwire.so ${wheel_only})
-  install(TARGETS gradwire_compute gradwire_files LIBRARY DESTINATION gradwire/lib ${wheel_only})
+  install(TARGETS gradwire_compute gradwire_files gradwire_suspects LIBRARY DESTINATION gradwire/lib ${wheel_only})
   install(FILES $<TARGET_FILE:rdt_shared> DESTINATION gradwire/lib RENAME librdt.so ${wheel_only})
 endif()

@@ -313,11 +313,12 @@ def id_columns():
             (table(["doc", "chunk", *NAMES], np.arange(60) // 3, np.arange(60) % 3, X), X),
             (table(["id", "year", *NAMES], TEXTS, shuffled, X), X),
             (table([*NAMES, "Label"], X, np.arange(60) % 2), X),
+            (table(["label", *NAMES], np.arange(60) % 10, small), small),
             (table(None, range(60), X[:, :2]), X[:, :2]),
             (table(None, shuffled.astype("f8"), X, delimiter=" "), X),
             (table(None, shuffled, small), small),
         ):
-            place.fails(place.put("x.csv", text), saying="x.csv: column .* integers")
+            place.fails(place.put("x.csv", text), saying="x.csv: column .* like (ids or )?labels")
             place.finds("x.csv", *shlex.split(place.said("otherwise (.*)")[1]), a=x)
             assert "warning" not in place.log, place.log
         for header in (None, ["word", *NAMES], ["word", *range(20)]):

@@ -13,7 +13,7 @@ if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|amd64|AMD64")
 endif()
 gradwire_test(NAME test_gradient SOURCES test_gradient.c nets.c reference.c LIBS nn LABELS nn heavy)
 
-foreach(module order dataset checked_rows augment cell date)
+foreach(module order dataset checked_rows augment cell date suspects)
   gradwire_test(NAME test_${module} SOURCES test_${module}.c LIBS nn_readers LABELS nn)
 endforeach()
 find_package(ZLIB REQUIRED)

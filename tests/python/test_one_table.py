@@ -173,6 +173,20 @@ class Formats(TableCase):
                 self.check(frame.to_numpy(), None, name, "--id", "none")
                 self.check(X, NUMBERS, name, *as_ids)
 
+    def test_a_name_decides_whatever_the_columns_hold(self):
+        counts = WIDE.round().astype(int)
+        for features, labels in ((counts, np.arange(ROWS) % 2), (WIDE.iloc[:, :4], X[:, 5])):
+            frame = features.assign(true_label=labels)
+            for name in self.files(frame, ("csv", "parquet")):
+                self.check(features.to_numpy(), None, name, *options_in(self.refusal(name, "--id", "none"))[1])
+            self.assertIn("'true_label'", self.refusal("t.csv", python=""))
+            self.assertRaisesRegex(gradwire.InputError, "'true_label' is named like", gradwire.nearest, frame, top=1)
+        frame = WIDE.assign(age=np.arange(ROWS) % 50 + 18, population=NUMBERS)
+        for name in self.files(frame, ("csv", "parquet")):
+            self.check(frame.to_numpy(), None, name)
+        self.check_frame(frame.to_numpy(), frame)
+        self.check_frame(frame.to_numpy(), pa.Table.from_pandas(frame))
+
 
 class Frames(TableCase):
     def test_a_suspect_is_refused_with_both_readings(self):

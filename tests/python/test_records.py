@@ -295,7 +295,6 @@ class Readers(unittest.TestCase):
             ("words", word2vec()[:-5], "ends in record 70"),
             ("words", word2vec() * 2, "continues after"),
             ("arrow", arrow_stream(FRAME) * 2, "more data after its Arrow stream"),
-            ("parquet", WIDE.assign(label=np.arange(ROWS) % 2).to_parquet(), "'label' has integers"),
             ("hdf5", hdf5(v=X.reshape(-1, 3, 4)), r"\(70, 3, 4\)"),
             ("hdf5", hdf5(embeddings=X.reshape(-1, 3, 4), mask=X > 0), "'embeddings' does not hold one list"),
             ("parquet", parquet(embedding=list(map(bytes, X)), price=X[:, 0]), "'embedding' does not hold one list"),
@@ -344,9 +343,17 @@ class Readers(unittest.TestCase):
             self.check(read("parquet", WIDE.assign(**{name: numbers}).to_parquet()), map(str, numbers))
         for dtype in (int, float):
             content = WIDE.assign(sku=numbers.astype(dtype)).to_parquet()
-            self.refusal("parquet", content, "'sku'.*--vectors '#1:#13'.*--vectors '#1:#12' --id sku")
+            self.assertRegex(
+                read("parquet", content).log, "doubt .*'sku'.*--vectors '#1:#13'.*--vectors '#1:#12' --id sku"
+            )
             self.check(read("parquet", content, vectors="#1:#12"), [])
             self.check(read("parquet", content, id="sku"), map(str, numbers))
+
+    def test_a_label_never_enters_the_vectors_silently(self):
+        content = WIDE.round().assign(label=np.arange(ROWS) % 2).to_parquet()
+        for ids in (None, "none"):
+            self.assertRegex(read("parquet", content, id=ids).log, "doubt .*'label' is named like labels")
+        self.assertNotIn("doubt", read("parquet", content, vectors="#1:#13").log)
 
     def test_ids_keep_their_spelling(self):
         for last, id_type in (("-7", "int"), ("007", "text"), (str(2**63), "text"), ("NA", "text"), ("", "text")):

@@ -8,7 +8,7 @@ from typing import Any
 
 import numpy as np
 
-from .._records import _cells
+from .._records import _cells, _suspects
 from .._records._cell_text import is_fraction
 from .._records._choice import Chooser, has_id_name, runs_of
 from .._records._source import SAMPLE_ROWS, Column, Kind, Request
@@ -82,17 +82,17 @@ class _FrameChooser(Chooser):
         slices = ", ".join(f"{run.start}:{run.stop}" for run in runs)
         return f".iloc[:, {slices if len(runs) == 1 else f'np.r_[{slices}]'}].to_numpy()"
 
-    def _doubt(self, doubtful: list[str], problem: str, names: list[str]) -> InputError:
-        return InputError(f"{super()._doubt(doubtful, problem, names)}; such a feature also needs check_ids=False")
-
 
 @functools.lru_cache(8)
 def _id_label(labels: tuple[Any, ...]) -> str | None:
-    return next(filter(has_id_name, map(str, labels)), None)
+    """The first name like that of ids or labels."""
+    names = list(map(str, labels))
+    verdicts = zip(names, _suspects.find(b"", len(names), names), strict=True)
+    return next((name for name, verdict in verdicts if verdict == _suspects.LABELS or has_id_name(name)), None)
 
 
 def _is_plain(frame: _Frame) -> bool:
-    """Every column has fractions and no id name. Describing each would take longer than a small search."""
+    """Every column has fractions and a feature's name. Describing each would take longer than a small search."""
     try:
         values = np.asarray(frame.head)
     except (TypeError, ValueError):  # Its columns have no common type or shape.
@@ -134,7 +134,10 @@ def vectors_of(given: Any) -> Any:
     first_cells = frame.first_cells()
     for label, cells in zip(frame.labels, first_cells, strict=True):
         columns[f"{label}#{len(columns) + 1}" if str(label) in columns else str(label)] = _describe(cells)
-    names = list(columns) if len(columns) == 1 else _FrameChooser(columns, "column", _REQUEST).likely_vectors(None)
+    chooser = _FrameChooser(columns, "column", _REQUEST)
+    names = list(columns) if len(columns) == 1 else chooser.likely_vectors(None)
+    if len(columns) > 1 and (doubt := chooser.suspect_doubt(names, checks_ids=True)):
+        raise InputError(f"{doubt}; such a feature also needs check_ids=False")
     taken = set(names)
     positions = [position for position, name in enumerate(columns) if name in taken]
     if columns[names[0]].width > 1:
@@ -148,6 +151,6 @@ def refuse_cached_ids(value: Value) -> None:
     labels = value.axes[1].labels if value.is_cached and len(value.axes) == 2 and value.axes[1].name is None else None
     if labels is not None and len(labels) > 1 and (name := _id_label(tuple(labels))):
         raise InputError(
-            f"the cached frame has the column {name!r}, which is named like ids; cache frame.drop(columns={name!r}), "
-            "or frame.to_numpy() if it is a feature"
+            f"the cached frame has the column {name!r}, which is named like ids or labels; "
+            f"cache frame.drop(columns={name!r}), or frame.to_numpy() if it is a feature"
         )

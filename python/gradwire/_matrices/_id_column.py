@@ -3,8 +3,8 @@
 
 import numpy as np
 
-from .._records._choice import RARE_COLUMNS, suspects_among
-from .._records._source import SAMPLE_ROWS, Column, Kind
+from .._records import _suspects
+from .._records._source import SAMPLE_ROWS
 from ..errors import InputError
 from ._memory import CachedCopy
 from ._values import Value
@@ -18,18 +18,12 @@ def find(value: Value) -> int | None:
     if len(value.shape) != 2 or min(value.shape) < 2 or value.shape[1] > _COLUMNS_MAX or value.dtype.kind == "b":
         return None
     head = value.array()[:SAMPLE_ROWS]
-    # Describing each column would take longer than a small search, so only those that decide are described.
-    if not (head[0] == np.floor(head[0])).any():
+    if not (head[0] == np.floor(head[0])).any():  # Most embeddings need no copy.
         return None
-    wholes = np.flatnonzero((head == np.floor(head)).all(axis=0)).tolist()
-    if not wholes:
-        return None
-    deciding = list(range(head.shape[1]))
-    if len(wholes) > RARE_COLUMNS:  # Only the first or last column can then stand out.
-        largest_inner = 1 + int(np.abs(head[:, 1:-1], dtype=float).max(axis=0).argmax())
-        deciding = sorted({0, *wholes[: RARE_COLUMNS + 1], largest_inner, deciding[-1]})
-    columns = {str(index): Column(Kind.NUMBERS, sample=head[:, index].tolist()) for index in deciding}
-    return next(map(int, suspects_among(columns)), None)
+    labels = value.axes[1].labels if len(value.axes) == 2 else None
+    names = [] if labels is None else list(map(str, labels))
+    column = _suspects.find(head.astype(np.float64).tobytes(), head.shape[1], names).find(_suspects.IDS)
+    return column if column >= 0 else None
 
 
 def refuse(name: str, value: Value) -> None:

@@ -2,9 +2,10 @@
 """Chooses the vectors and the ids among the columns of a file or a data frame. Nothing here imports NumPy.
 
 The coordinator takes a plain table of numbers without asking. `is_in_doubt` in
-nn/src/readers/loader/matrix_columns.c must therefore hold for each column that has an id name here, or is a suspect.
+nn/src/readers/loader/matrix_columns.c must therefore hold for each column that has an id name here.
 """
 
+import array
 import collections
 import itertools
 import math
@@ -14,6 +15,7 @@ from collections.abc import Collection, Iterable
 from typing import Any
 
 from ..errors import InputError
+from . import _suspects
 from ._cell_text import is_fraction, is_missing
 from ._embeddings import EMBEDDING_LEN, MANY_NUMBERS, has_vector_name, is_usual_name, only_describes
 from ._source import Choice, Column, Kind, Request
@@ -22,15 +24,11 @@ _LISTED_MAX = 8
 _FEW_COLUMNS = 8  # So few columns of floats beside a list only describe the record.
 _KEY_NAME = re.compile(r"(?i:(.*[ _./-]|u|uu|gu|doc|row|p|q)?ids?|index|idx|keys?|row|rownames)|.*[a-z]I[dD]s?")
 _PANDAS_INDEX = re.compile(r"__index_level_[0-9]+__|Unnamed: [0-9.]+|level_0")
-_LABEL_NAMES = ("label", "labels", "class", "target", "cluster")
 _HUDI_PREFIX = "_hoodie_"  # Hudi puts its own columns, such as a number for each write of a row, before the user's.
 _WHOLE_NUMBER = re.compile(r"\s*[-+]?[0-9]+(\.0*)?\s*")
 _CERTAIN_COLUMNS = 64  # So many are the vectors, unless a column's name says otherwise.
 _LABEL_LEN_MAX = 256  # Longer text is a record's content, and not its name.
 _DATE = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}(?:[ T][0-9:.+Z-]+)?")
-_TELLING_ROWS = 10  # In fewer, any column of integers may be distinct.
-RARE_COLUMNS = 4  # So few columns of integers stand out among fractions.
-_LARGER_FACTOR = 4  # Among integers, a column stands out by its magnitude.
 
 
 def listed(names: Collection[str]) -> str:
@@ -62,10 +60,6 @@ def _value(cell: Any) -> float:
 def _has_only_integers(column: Column) -> bool:
     """This goes by the values, which a table has in every format, and not by their type."""
     return all(_value(cell).is_integer() for cell in column.sample)
-
-
-def _magnitude(column: Column) -> float:
-    return max(filter(math.isfinite, map(abs, map(_value, column.sample))), default=0)
 
 
 def _counts_rows(column: Column) -> bool:
@@ -103,31 +97,6 @@ def _has_labels(column: Column) -> bool:
     are_short = all(len(str(cell)) <= _LABEL_LEN_MAX for cell in column.sample)
     are_values = all(is_fraction(cell) or _DATE.fullmatch(str(cell)) for cell in column.sample)
     return are_short and _is_distinct(column) and not are_values
-
-
-def suspects_among(columns: dict[str, Column]) -> list[str]:
-    """Returns the columns of integers that stand out among these columns of numbers, like ids or labels."""
-    names = list(columns)
-    wholes = [name for name in names if _has_only_integers(columns[name])]
-    are_rare = len(wholes) <= RARE_COLUMNS and 2 * len(wholes) < len(names)
-
-    def is_largest(name: str) -> bool:
-        magnitude = _magnitude(columns[name])
-        return all(_LARGER_FACTOR * _magnitude(columns[other]) <= magnitude for other in names if other != name)
-
-    def stands_out(name: str) -> bool:
-        column = columns[name]
-        if are_rare and name.lower() in _LABEL_NAMES:
-            return True
-        if len(names) < 2 or len(column.sample) < 2 or _magnitude(column) <= 1:
-            return False
-        if are_rare and len(names) >= EMBEDDING_LEN:
-            return True
-        if len(column.sample) < _TELLING_ROWS or not _is_distinct(column):
-            return False
-        return are_rare or _counts_rows(column) or is_largest(name)
-
-    return [name for name in wholes if (are_rare or name in (names[0], names[-1])) and stands_out(name)]
 
 
 class Chooser:
@@ -254,14 +223,24 @@ class Chooser:
         doubtful = [name for name in numbers if self._has_key_name(name) and not self._is_key(name)]
         if doubtful := [name for name in doubtful if not self.columns[name].is_index]:
             raise self._doubt(doubtful, "is named like ids, but has fractions", names)
-        if self._request.id != "none" and (suspects := suspects_among({name: self.columns[name] for name in names})):
-            raise self._doubt(suspects, "has integers that look like ids or labels", names)
         return names
 
-    def _doubt(self, doubtful: list[str], problem: str, names: list[str]) -> InputError:
+    def suspect_doubt(self, vectors: list[str], checks_ids: bool) -> str:
+        """Says which of the columns of numbers that were chosen may be labels or ids, if any."""
+        if self._request.vectors or self.columns[vectors[0]].kind is not Kind.NUMBERS:
+            return ""
+        rows = zip(*(self.columns[name].sample for name in vectors), strict=False)
+        values = array.array("d", map(_value, itertools.chain.from_iterable(rows)))
+        verdicts = dict(zip(vectors, _suspects.find(values.tobytes(), len(vectors), vectors), strict=True))
+        labels = [name for name in vectors if verdicts[name] == _suspects.LABELS]
+        if checks_ids and (ids := [name for name in vectors if verdicts[name] == _suspects.IDS]):
+            return str(self._doubt(ids + labels, "has integers that look like ids or labels", vectors))
+        return str(self._doubt(labels, "is named like labels", vectors, may_be_ids=False)) if labels else ""
+
+    def _doubt(self, doubtful: list[str], problem: str, names: list[str], may_be_ids: bool = True) -> InputError:
         others = [name for name in names if name not in doubtful]
         has_ids = self._request.id or any(has_id_name(name) and self._is_key(name) for name in self.columns)
-        may_be_ids = self._request.id_flag and not has_ids and _is_distinct(self.columns[doubtful[0]])
+        may_be_ids &= bool(self._request.id_flag) and not has_ids and _is_distinct(self.columns[doubtful[0]])
         as_ids = f" {self._request.id_flag} {shlex.quote(doubtful[0])}" if may_be_ids else ""
         otherwise = f", and otherwise {self.option_for(others)}{as_ids}" if others else ""
         likewise = f" (likewise {listed(doubtful[1:])})" if doubtful[1:] else ""
@@ -357,7 +336,7 @@ def choose(columns: dict[str, Column], noun: str, request: Request) -> Choice:
     is_wide = sum(columns[name].width for name in vectors) >= EMBEDDING_LEN
     is_certain = bool(request.vectors) or is_wide or has_vector_name(vectors[0])
     expects_whole_ids = not request.id and id_name is not None and _begins_with_whole_numbers(columns[id_name])
-    doubt = chooser.partition_doubt(vectors, id_name)
+    doubt = chooser.suspect_doubt(vectors, request.id != "none") or chooser.partition_doubt(vectors, id_name)
     return Choice(vectors, id_name, is_certain, expects_whole_ids, note, chooser.warnings, doubt)
 
 

@@ -69,7 +69,6 @@ static struct sampled_column judge(const struct column_sample *sample, size_t co
         values++;
         judged.is_whole &= value == floor(value);
         judged.counts_rows &= row == 0 || value - above == 1;
-        judged.magnitude = fmax(judged.magnitude, fabs(value));
         above = value;
     }
     const bool is_lone_row = sample->rows == 1 && !sample->frame->header.present;
@@ -119,18 +118,11 @@ void nn_column_sample_close(struct column_sample *sample)
     free(sample->columns);
 }
 
-bool nn_column_sample_is_distinct(const struct column_sample *sample, size_t column)
+double nn_column_sample_value(const struct column_sample *sample, size_t row, size_t column)
 {
-    for (size_t row = 1; row < sample->rows; row++) {
-        for (size_t earlier = 0; earlier < row; earlier++) {
-            const struct cell a = cell_at(sample, row, column),
-                              b = cell_at(sample, earlier, column);
+    double value;
 
-            if (a.len == b.len && memcmp(a.at, b.at, a.len) == 0)
-                return false;
-        }
-    }
-    return true;
+    return value_of(cell_at(sample, row, column), &value) ? value : (double)NAN;
 }
 
 /* Digits stay as they are, because a double would round a long id.  A fraction is written in

@@ -12,7 +12,6 @@ struct sampled_column {
     bool is_text;
     bool is_whole;    /* every cell is an integer */
     bool counts_rows; /* each of them is the one above plus 1 */
-    double magnitude;
 };
 
 struct column_sample {
@@ -26,7 +25,8 @@ struct column_sample {
 int nn_column_sample_open(struct column_sample *sample, const struct frame *frame);
 void nn_column_sample_close(struct column_sample *sample);
 
-bool nn_column_sample_is_distinct(const struct column_sample *sample, size_t column);
+/* NaN: the cell has no number. */
+double nn_column_sample_value(const struct column_sample *sample, size_t row, size_t column);
 
 /* Writes the description of gradwire/_records/__init__.py.  `roles` has a letter per column. */
 void nn_column_sample_describe(const struct column_sample *sample, const char *roles, FILE *out);

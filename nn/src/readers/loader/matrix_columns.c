@@ -2,24 +2,21 @@
 #include "matrix_columns.h"
 
 #include "column_sample.h"
+#include "nn/internal/suspects.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum {
-    TELLING_ROWS = 10, /* in fewer, any column of integers may be distinct */
-    FEW_COLUMNS = 4,   /* this many columns of integers stand out among fractions */
-    LARGER_FACTOR = 4, /* among integers, a column stands out by its magnitude */
-    RANGES_LEN_MAX = 96
-};
+enum { RANGES_LEN_MAX = 96 };
 
 struct choice {
     struct matrix_columns *columns;
     struct frame *frame;
     const struct record_request *request;
     struct column_sample sample;
-    char *roles; /* (width), and a NUL */
+    char *roles;    /* (width), and a NUL */
+    char *suspects; /* (width) an nn_suspect for each open column */
 };
 
 static bool is_vector(const struct choice *choice, size_t idx)
@@ -112,58 +109,33 @@ static bool is_open(const struct choice *choice, size_t idx)
     return choice->roles[idx] == NN_ROLE_NONE && !(idx == 0 && choice->frame->header.has_index);
 }
 
-static bool is_largest(const struct choice *choice, size_t idx)
+static int find_suspects(struct choice *choice)
 {
-    const struct sampled_column *columns = choice->sample.columns;
+    const size_t width = choice->frame->width, rows = choice->sample.rows;
+    double *values = calloc(rows * width, sizeof *values); /* (rows, open columns) */
+    const char **names = calloc(width, sizeof *names);
+    const bool has_memory = values && names;
+    size_t count = 0, filled = 0;
 
-    for (size_t i = 0; i < choice->frame->width; i++)
-        if (i != idx && is_open(choice, i) &&
-            LARGER_FACTOR * columns[i].magnitude > columns[idx].magnitude)
-            return false;
-    return true;
-}
-
-/* The open columns. */
-struct open_columns {
-    size_t count, whole_count, first, last;
-};
-
-/* It must hold wherever the chooser would refuse a column of integers. */
-static bool stands_out(const struct choice *choice, size_t idx, const struct open_columns *open)
-{
-    const struct column_sample *sample = &choice->sample;
-    const struct sampled_column *column = &sample->columns[idx];
-    const bool is_rare = open->whole_count <= FEW_COLUMNS && 2 * open->whole_count < open->count;
-    const bool is_outer = idx == open->first || idx == open->last;
-
-    if (column->is_whole && is_rare &&
-        nn_cell_is_in(nn_cell_of(nn_frame_name(choice->frame, idx)),
-                      "label\nlabels\nclass\ntarget\ncluster"))
-        return true;
-    if (!column->is_whole || column->magnitude <= 1 || open->count < 2 || sample->rows < 2)
-        return false;
-    if (is_rare && open->count >= RECORD_EMBEDDING_LEN)
-        return true;
-    return sample->rows >= TELLING_ROWS &&
-           (is_rare || (is_outer && (column->counts_rows || is_largest(choice, idx)))) &&
-           nn_column_sample_is_distinct(sample, idx);
-}
-
-static struct open_columns count_open(const struct choice *choice)
-{
-    struct open_columns open = {.count = 0};
-
-    for (size_t i = 0; i < choice->frame->width; i++) {
-        if (!is_open(choice, i))
+    for (size_t i = 0; has_memory && i < rows * width; i++) {
+        if (!is_open(choice, i % width))
             continue;
-        open.first = open.count++ == 0 ? i : open.first;
-        open.last = i;
-        open.whole_count += choice->sample.columns[i].is_whole;
+        values[filled++] = nn_column_sample_value(&choice->sample, i / width, i % width);
+        if (i < width)
+            names[count++] = nn_frame_name(choice->frame, i);
     }
-    return open;
+    if (has_memory)
+        nn_suspects_find(values, rows, count, names, choice->suspects);
+    /* Each verdict moves up to the position of its column. */
+    for (size_t i = width; count > 0; i--)
+        if (is_open(choice, i - 1))
+            choice->suspects[i - 1] = choice->suspects[--count];
+    free(values);
+    free((void *)names);
+    return has_memory ? NN_OK : load_no_memory(choice->frame->load);
 }
 
-static bool is_in_doubt(const struct choice *choice, size_t idx, const struct open_columns *open)
+static bool is_in_doubt(const struct choice *choice, size_t idx)
 {
     const struct nn_records_options *options = &choice->request->options;
     const struct sampled_column *column = &choice->sample.columns[idx];
@@ -175,21 +147,20 @@ static bool is_in_doubt(const struct choice *choice, size_t idx, const struct op
     if (column->is_text || nn_record_is_id_name(nn_frame_name(choice->frame, idx)) ||
         (column->is_whole && nn_header_continues_index(&choice->frame->header, idx)))
         return !options->vectors || !options->id;
-    return !options->vectors && !nn_record_declines_ids(choice->request) &&
-           stands_out(choice, idx, open);
+    const bool may_be_ids =
+        choice->suspects[idx] == NN_SUSPECT_IDS && !nn_record_declines_ids(choice->request);
+    return !options->vectors && (may_be_ids || choice->suspects[idx] == NN_SUSPECT_LABELS);
 }
 
 /* The value of --vectors for the open columns that are not in doubt.  false: it is empty, or too
  * long. */
-static bool list_certain(const struct choice *choice, const struct open_columns *open,
-                         char out[RANGES_LEN_MAX])
+static bool list_certain(const struct choice *choice, char out[RANGES_LEN_MAX])
 {
     size_t len = 0;
 
     for (size_t first = 0, end; first < choice->frame->width; first = end + 1) {
         end = first;
-        while (end < choice->frame->width && is_open(choice, end) &&
-               !is_in_doubt(choice, end, open))
+        while (end < choice->frame->width && is_open(choice, end) && !is_in_doubt(choice, end))
             end++;
         if (end > first && len < RANGES_LEN_MAX)
             len += (size_t)snprintf(out + len, RANGES_LEN_MAX - len, "%s#%zu:#%zu",
@@ -199,7 +170,7 @@ static bool list_certain(const struct choice *choice, const struct open_columns 
 }
 
 /* Sets the error for a caller without a chooser. */
-static int explain_doubt(const struct choice *choice, size_t idx, const struct open_columns *open)
+static int explain_doubt(const struct choice *choice, size_t idx)
 {
     const struct nn_records_options *options = &choice->request->options;
     const struct frame *frame = choice->frame;
@@ -209,13 +180,13 @@ static int explain_doubt(const struct choice *choice, size_t idx, const struct o
     if (is_vector(choice, idx))
         return nn_load_fail(frame->load, "column '%.60s' does not hold single numbers",
                             nn_frame_name(frame, idx));
-    if (!options->vectors && !list_certain(choice, open, ranges))
+    if (!options->vectors && !list_certain(choice, ranges))
         return nn_load_fail(frame->load,
                             "is not a table of numbers; name its columns with %s and %s",
                             options->vectors_option, options->id_option);
     if (!options->vectors)
         snprintf(vectors, sizeof vectors, " %s '%s'", options->vectors_option, ranges);
-    if (!options->id)
+    if (!options->id && !(is_open(choice, idx) && choice->suspects[idx] == NN_SUSPECT_LABELS))
         snprintf(id, sizeof id, " %s %s", options->id_option,
                  nn_record_word(&frame->header.names, idx, word));
     return nn_load_fail(frame->load, "column '%.60s' may hold ids or labels; add for example%s%s",
@@ -293,13 +264,14 @@ static void report(const struct choice *choice)
 static int decide(struct choice *choice)
 {
     const struct nn_records_options *options = &choice->request->options;
-    const struct open_columns open = count_open(choice);
     const bool may_doubt = options->id_option && choice->sample.rows > 0;
 
+    if (may_doubt && find_suspects(choice))
+        return NN_ENOMEM;
     for (size_t i = 0; may_doubt && i < choice->frame->width; i++) {
-        if (!is_in_doubt(choice, i, &open))
+        if (!is_in_doubt(choice, i))
             continue;
-        int err = explain_doubt(choice, i, &open);
+        int err = explain_doubt(choice, i);
         if (options->chooser)
             err = ask_chooser(choice);
         if (!err)
@@ -370,12 +342,13 @@ static int check_formulas(const struct matrix_columns *columns, const struct fra
 int nn_matrix_columns_choose(struct matrix_columns *columns, struct frame *frame,
                              const struct record_request *request)
 {
-    struct choice choice = {columns, frame, request, .roles = calloc(frame->width + 1, 1)};
+    struct choice choice = {columns, frame, request, .roles = calloc(frame->width + 1, 1),
+                            .suspects = calloc(frame->width, 1)};
 
     *columns =
         (struct matrix_columns){.vectors = calloc(frame->width, sizeof(size_t)), .id = NAMES_NONE};
     int err = nn_column_sample_open(&choice.sample, frame);
-    if (!columns->vectors || !choice.roles) {
+    if (!columns->vectors || !choice.roles || !choice.suspects) {
         err = load_no_memory(frame->load);
     } else if (!err) {
         memset(choice.roles, NN_ROLE_NONE, frame->width);
@@ -385,6 +358,7 @@ int nn_matrix_columns_choose(struct matrix_columns *columns, struct frame *frame
     }
     nn_column_sample_close(&choice.sample);
     free(choice.roles);
+    free(choice.suspects);
     return err ? err : check_formulas(columns, frame);
 }
 
