@@ -84,11 +84,11 @@ nn_library(nn_readers STATIC)
 nn_sources(nn_readers readers/text cell.c date.c names.c notes.c short_number.c spelling.c words.c)
 nn_sources(nn_readers readers/io array.c array_file.c encoding.c file.c file_hash.c foreign.c
   gunzip.c idx.c image.c npy.c npyhead.c npz_arrays.c safetensors.c table.c)
-nn_sources(nn_readers readers/data classes.c layout.c load.c log_factor.c schema.c
+nn_sources(nn_readers readers/data classes.c layout.c load.c log_factor.c schema.c site_rows.c
   schema_json.c unusable.c)
 nn_sources(nn_readers readers/table centering.c csv.c date_column.c dialect.c encode.c extent.c fields.c
   frame.c grid.c header.c hints.c json_rows.c numbers.c origin.c profile.c selection.c settings.c
-  spellings.c stray_quotes.c text_column.c totals.c vocabulary.c)
+  site_table.c spellings.c stray_quotes.c text_column.c totals.c vocabulary.c)
 nn_sources(nn_readers readers/loader channels.c column_sample.c folder.c image_cache.c image_list.c
   image_survey.c image_table.c images.c inspect.c inspect_images.c layout.c matrix_columns.c
   matrix_lines.c matrix_table.c pipeline.c pixel_order.c plain.c quantiles.c ranges.c

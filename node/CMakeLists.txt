@@ -10,7 +10,7 @@ add_library(node_core STATIC node.c matmul/bounds_store.c matmul/matrix.c matmul
   train/engine.c train/executor.c train/feed.c train/follower.c train/supply.c train/trainer.c
   train/link_timer.c train/mapped_sets.c train/round_trips.c train/peer_load.c
   train/transfer.c federated/learner.c federated/ledger.c federated/local_round.c
-  federated/norm_shift.c federated/row_sketch.c
+  federated/norm_shift.c federated/site_record.c
   federated/offers.c federated/site.c
   federated/approval.c federated/description.c federated/state_dir.c idle.c invited.c ticket_argument.c succession.c)
 target_compile_definitions(node_core PRIVATE _GNU_SOURCE)

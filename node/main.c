@@ -15,7 +15,7 @@
 #include <nn/parallel.h>
 #include <node/disk/disk_threads.h>
 #include <node/doctor/doctor.h>
-#include <node/federated/state_dir.h>
+#include <node/federated/ledger.h>
 #include <node/idle.h>
 #include <node/invited.h>
 #include <node/node.h>
@@ -78,6 +78,8 @@ static const char help_text[] =
     "                     shows the coordinator this site's own values\n"
     "  --approve HASH     do not ask, and join only the federated run with this hash;\n"
     "                     repeatable.  With any, join every run\n"
+    "  --record DIR       record the summed rows here, not beside the data\n"
+    "  --consent HASH     with only --record: allow these changed rows, and exit\n"
     "  --set KEY=VALUE    how offered files are written: data.csv.*, data.train.arrays,\n"
     "                     data.test.arrays or data.image.*\n"
     "  --token-file FILE  a private file with the coordinator's key or ticket\n"
@@ -115,7 +117,7 @@ struct node_args {
     uint32_t threads; /* 0: all cores */
     bool waits;
     uint32_t wait_s;
-    const char *rate_limit;
+    const char *rate_limit, *consent;
     struct offers offers;
     bool stay, idle, tcp, doctor, help, version;
 };
@@ -125,10 +127,35 @@ static int bad(char why[WHY_MAX], const char *what, const char *text)
     return options_fail("gradwire-node", what, text, why);
 }
 
+static int check_consent(const struct node_args *args, char why[WHY_MAX])
+{
+    if (args->joining.coordinator || args->offers.count > 0 || !args->offers.record_dir)
+        return bad(why, "--consent is a command of its own, with only --record DIR", "");
+    if (!site_record_is_hash(args->consent))
+        return bad(why, "--consent: expected 32 hexadecimal digits, got ", args->consent);
+    return 0;
+}
+
+static int give_consent(const struct node_args *args)
+{
+    char why[WHY_MAX];
+
+    if (ledger_consent(args->offers.record_dir, args->consent, why, sizeof why) < 0) {
+        fprintf(stderr, "gradwire-node: %s\n", why);
+        return WORKER_NOT_STARTED;
+    }
+    printf("The rows with the hash %s may now enter sums. The coordinator can then work out how "
+           "they differ from the site's earlier rows.\n",
+           args->consent);
+    return 0;
+}
+
 static int check_args(struct node_args *args, char why[WHY_MAX])
 {
     struct joining *joining = &args->joining;
 
+    if (args->consent)
+        return check_consent(args, why);
     if (!joining->coordinator)
         joining->coordinator = getenv(TICKET_VARIABLE);
     if (!joining->coordinator)
@@ -144,6 +171,7 @@ static int check_args(struct node_args *args, char why[WHY_MAX])
                    args->name);
     if (args->offers.count > 0 && args->data)
         return bad(why, "--data cannot be combined with --offer", "");
+    args->offers.has_node_name = args->name != NULL;
     return offers_finish(&args->offers, why, WHY_MAX);
 }
 
@@ -169,6 +197,8 @@ static int read_args(struct node_args *args, char **words, char why[WHY_MAX])
         {"--offer-test", .take = add_offer},
         {"--require-secure", .take = add_offer},
         {"--approve", .take = add_offer},
+        {"--record", .text = &args->offers.record_dir},
+        {"--consent", .text = &args->consent},
         {"--set", .take = add_offer},
         {"--token-file", .text = &args->joining.key_file},
         {"--plain", .given = &args->joining.is_plain},
@@ -568,6 +598,8 @@ int main(int argc, char **argv)
         puts("gradwire-node " GRADWIRE_VERSION);
         return 0;
     }
+    if (args.consent)
+        return give_consent(&args);
     code = set_up_process(&args, argv, why);
     const pid_t parent = getppid();
 

@@ -17,7 +17,7 @@
 enum { CONFIG_PATH_MAX = 1024, CONFIG_NAME_MAX = 64, CONFIG_TEXT_MAX = 256, CONFIG_WHY_MAX = 1280 };
 
 /* The format of a run directory and of a saved model.  A file that a user wrote needs no number. */
-enum { CONFIG_FORMAT = 4 };
+enum { CONFIG_FORMAT = 5 };
 #define CONFIG_FORMAT_KEY "format"
 #define CONFIG_NEWER_FORMAT                                                                        \
     "has format %u, and this release reads up to %u; use a newer release of Gradwire"

@@ -26,6 +26,7 @@ static void wire_settings(struct wire_cursor *c, struct federated_settings *sett
     wire_f64(c, &settings->validation);
     wire_bool(c, &settings->has_targets);
     wire_bool(c, &settings->impute);
+    wire_bool(c, &settings->has_old_rules);
     wire_bytes(c, settings->dataset, sizeof settings->dataset);
     wire_u32(c, &settings->start_round);
     wire_bytes(c, settings->weights_digest, sizeof settings->weights_digest);
@@ -155,6 +156,8 @@ static void wire_plan(struct wire_cursor *c, struct federated_plan *plan)
     wire_f64(c, &plan->clip);
     wire_bool(c, &plan->keeps_correction);
     wire_bool(c, &plan->only_measures);
+    wire_u32(c, &plan->part);
+    wire_u32(c, &plan->parts);
 }
 
 void federated_plan_encode(const struct federated_plan *plan, uint8_t out[FEDERATED_PLAN_LEN])
@@ -172,7 +175,8 @@ bool federated_plan_decode(struct federated_plan *out, const uint8_t *body, size
 
     wire_plan(&r, out);
     return !r.failed && out->samples_max <= FEDERATED_SAMPLES_MAX && out->clip > 0 &&
-           out->clip <= (double)FLT_MAX;
+           out->clip <= (double)FLT_MAX && out->part < out->parts &&
+           out->parts <= FEDERATED_PARTS_MAX;
 }
 
 size_t federated_cohort_len(const struct federated_cohort *cohort)

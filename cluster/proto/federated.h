@@ -11,10 +11,11 @@ enum {
     FEDERATED_SAMPLES_MIN = 8, /* in a set; sums over fewer are close to the samples */
     FEDERATED_SAMPLES_MAX = 1 << 30,
     FEDERATED_EPOCHS_MAX = 1000, /* in one round */
+    FEDERATED_PARTS_MAX = 1024,  /* of a round */
     FEDERATED_SCHEMA_MAX = 16 << 20,
     FEDERATED_CONFIG_MAX = 1 << 20,
     FEDERATED_DIGEST_LEN = 32,
-    FEDERATED_SETTINGS_LEN = 30 + BODY_NAME_MAX + 3 * FEDERATED_DIGEST_LEN,
+    FEDERATED_SETTINGS_LEN = 31 + BODY_NAME_MAX + 3 * FEDERATED_DIGEST_LEN,
     FEDERATED_SETUP_MAX = FEDERATED_SETTINGS_LEN + 4 + FEDERATED_CONFIG_MAX + FEDERATED_SCHEMA_MAX,
     FEDERATED_GROUP_MAX = SECAGG_CLIENTS_MAX * BODY_NAME_MAX /* bytes of its names, with a NUL */
 };
@@ -31,6 +32,9 @@ struct federated_settings {
     uint32_t threshold; /* that secure sums have at least; 0: sums are plain */
     double proximal, validation;
     bool has_targets, impute;
+    /* The run began with a release up to 0.10.0.  Its rounds have only one part,
+     * and its seed chooses the held-out rows. */
+    bool has_old_rules;
 
     /* Where this coordinator begins: at round 0, or at a checkpoint. */
     uint32_t start_round;
@@ -79,13 +83,14 @@ bool federated_group_has(struct federated_group group, const char *name);
 
 /* The start of the body of FED_TASK for training. */
 struct federated_plan {
-    uint32_t samples_max;  /* of the round's largest site, which sets the number of steps */
+    uint32_t samples_max;  /* of which each site takes the steps; at least the largest site's */
+    uint32_t part, parts;  /* of the round, each of which ends in a sum */
     double clip;           /* to which the sum limits each value of a site */
     bool keeps_correction; /* otherwise the site trains without one */
     bool only_measures;    /* the statistics of batch_norm, without any step */
 };
 
-enum { FEDERATED_PLAN_LEN = 14 };
+enum { FEDERATED_PLAN_LEN = 22 };
 
 void federated_plan_encode(const struct federated_plan *plan, uint8_t out[FEDERATED_PLAN_LEN]);
 

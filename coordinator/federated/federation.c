@@ -264,13 +264,16 @@ int federation_open(struct federation **out, const struct federation_config *con
     fed->weights = nn_floats(fed->parameters);
     fed->best_weights = nn_floats(fed->parameters);
     fed->optimizer = nn_floats(fed->parameters * nn_optim_vectors(&config->run.optim) + 1);
+    fed->round_start = nn_floats(fed->parameters * (1 + nn_optim_vectors(&config->run.optim)));
     fed->sums = calloc(sum_count + round_sum_count(fed, TASK_HISTOGRAMS) +
                            round_sum_count(fed, TASK_CALIBRATE) + 1,
                        sizeof *fed->sums);
     /* A template's own statistics are no business of the nodes. */
     if (fed->sums && !config->has_statistics)
         nn_schema_fit_sums(config->schema, fed->sums);
-    int err = fed->weights && fed->best_weights && fed->optimizer && fed->sums ? 0 : NN_ENOMEM;
+    int err = fed->weights && fed->best_weights && fed->optimizer && fed->round_start && fed->sums
+                  ? 0
+                  : NN_ENOMEM;
 
     if (err == 0) {
         set_start(fed);
@@ -298,6 +301,7 @@ void federation_free(struct federation *fed)
     nn_floats_free(fed->weights);
     nn_floats_free(fed->best_weights);
     nn_floats_free(fed->optimizer);
+    nn_floats_free(fed->round_start);
     free(fed->sums);
     free(fed->setup);
     free(fed->schema);

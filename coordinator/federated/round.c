@@ -130,22 +130,25 @@ static bool has_running_statistics(const struct nn_model *model)
     return false;
 }
 
+static bool takes_part(const struct federation *fed, uint32_t idx)
+{
+    return member_is_able(&fed->life.members.all[idx]) &&
+           (fed->sites.entries[idx].is_usable || fed->sites.group_min == 0);
+}
+
 static bool awaits_measurement(const struct federation *fed, uint32_t idx)
 {
     const struct site_entry *site = &fed->sites.entries[idx];
 
-    return member_is_able(&fed->life.members.all[idx]) &&
-           (site->is_usable || fed->sites.group_min == 0) &&
-           (site->measurement == 0 || site->measurement > fed->measurement);
+    return takes_part(fed, idx) && (site->measurement == 0 || site->measurement > fed->measurement);
 }
 
-/* The sites check whether batch_norm suits them.  A resumed run could not change its model. */
+/* The sites check whether batch_norm suits them. */
 static bool must_measure(const struct federation *fed)
 {
     const struct members *members = &fed->life.members;
 
-    if (fed->config.run.step > 0 || members->able < 2 ||
-        !has_running_statistics(fed->config.run.model))
+    if (members->able < 2 || !has_running_statistics(fed->config.run.model))
         return false;
     for (uint32_t i = 0; i < members->end; i++)
         if (awaits_measurement(fed, i))
@@ -153,24 +156,42 @@ static bool must_measure(const struct federation *fed)
     return false;
 }
 
+/* Sets the plan's parts and samples, such that all parts together have the pooled samples. */
+static void divide_round(struct federation *fed, struct member *const *cohort, uint32_t count)
+{
+    double pooled = 0, largest = 1, samples = 0;
+
+    for (uint32_t i = 0; !fed->config.settings.has_old_rules && i < fed->life.members.end; i++) {
+        const uint32_t own = takes_part(fed, i) ? fed->sites.entries[i].samples : 0;
+
+        pooled += own;
+        largest = fmax(largest, own);
+    }
+    if (fed->part == 0)
+        fed->parts = (uint32_t)fmin(fmax(pooled / largest, 1), FEDERATED_PARTS_MAX);
+    for (uint32_t i = 0; i < count; i++)
+        samples = fmax(samples, fed->sites.entries[cohort[i]->idx].samples);
+    samples = fmax(samples, pooled / fed->parts);
+    fed->plan.samples_max = (uint32_t)fmin(samples, FEDERATED_SAMPLES_MAX);
+    fed->plan.part = fed->part;
+    fed->plan.parts = fed->parts;
+}
+
 static void plan_training(struct federation *fed, struct member *const *cohort, uint32_t count)
 {
     const bool is_secure = fed->config.settings.threshold > 0;
     const bool are_corrected = sites_align_corrections(&fed->sites, cohort, count);
-    const bool must_correct = !are_corrected && count > 1 && fed->life.step > 0 && !fed->has_probed;
+    const bool has_trained = fed->life.step > 0 || fed->part > 0;
+    const bool must_correct = !are_corrected && count > 1 && has_trained && !fed->has_probed;
     const float clip = is_secure ? fed->config.clip : FLT_MAX;
 
     fed->plan = (struct federated_plan){.clip = (double)clip, .only_measures = must_measure(fed)};
+    divide_round(fed, cohort, count);
     fed->is_probe = must_correct || fed->plan.only_measures;
     /* Also a site that misses this probe, so that it cannot hold up the run. */
     for (uint32_t i = 0; fed->plan.only_measures && i < fed->life.members.end; i++)
         if (awaits_measurement(fed, i))
             fed->sites.entries[i].measurement = fed->tasks;
-    for (uint32_t i = 0; i < count; i++) {
-        const uint32_t samples = fed->sites.entries[cohort[i]->idx].samples;
-
-        fed->plan.samples_max = samples > fed->plan.samples_max ? samples : fed->plan.samples_max;
-    }
 }
 
 /* Also sends the task. */
@@ -257,7 +278,7 @@ static void start_task(struct federation *fed, enum federated_task task)
         .min = task == TASK_EVALUATE && !is_secure ? 1 : fed->life.config.min_nodes,
         .max = is_secure ? SECAGG_CLIENTS_MAX : COORD_NODES_MAX,
         .seed = fed->config.run.seed,
-        .draw = fed->life.step * ABORTS_MAX + fed->aborts};
+        .draw = ((uint64_t)fed->part << 32) + fed->life.step * ABORTS_MAX + fed->aborts};
     struct member *cohort[MEMBERS_MAX];
 
     if (fed->life.phase != LIFECYCLE_RUN || fed->has_new_groups || sites_are_settling(&fed->sites))
@@ -301,6 +322,11 @@ static void hash_resumed_run(struct federation *fed, uint64_t round)
     federated_run_hash(run->welcome, run->welcome_len, &resumed, fed->outcome.run_hash);
 }
 
+static size_t optimizer_len(const struct federation *fed)
+{
+    return fed->parameters * nn_optim_vectors(&fed->config.run.optim) * sizeof(float);
+}
+
 /* false: the new weights would not be finite, and the old ones stay. */
 static bool apply_update(struct federation *fed, struct federated_result *sum)
 {
@@ -316,6 +342,10 @@ static bool apply_update(struct federation *fed, struct federated_result *sum)
         return false;
     if (fed->is_probe)
         return true;
+    if (fed->part == 0) {
+        memcpy(fed->round_start, fed->weights, fed->parameters * sizeof(float));
+        memcpy(fed->round_start + fed->parameters, fed->optimizer, optimizer_len(fed));
+    }
     if (is_secure)
         nn_running_from_units(fed->config.run.model, fed->weights, sum->values);
     if (!nn_optim_try(&fed->config.run.optim, fed->config.run.model, &update)) {
@@ -324,6 +354,8 @@ static bool apply_update(struct federation *fed, struct federated_result *sum)
     }
     if (is_secure)
         nn_running_clamp(fed->config.run.model, fed->weights);
+    if (fed->part + 1 < fed->parts)
+        return true;
     nn_weights_hash(fed->weights, fed->parameters, fed->outcome.hash);
     hash_resumed_run(fed, fed->life.step + 1);
     return true;
@@ -389,7 +421,7 @@ static void release_cohort(struct federation *fed, bool counts)
             !participant->has_input && (participant->is_late || participant->is_awaited);
         if (participant->has_input) {
             fed->roster.rows[fed->roster.nodes[member->idx].row].leaves +=
-                counts && fed->task == TASK_TRAIN && !fed->is_probe;
+                counts && fed->task == TASK_TRAIN && !fed->is_probe && fed->part + 1 == fed->parts;
             continue;
         }
         sites_cancel(&fed->sites, member);
@@ -462,23 +494,39 @@ static void send_corrections(struct federation *fed)
         pieces_send(members->out,
                     member_send(members, member, (struct message){.kind = MSG_FED_WEIGHTS}),
                     aggregation->sum->values, len);
-        fed->sites.entries[member->idx].weights_step = fed->life.step;
+        struct site_entry *site = &fed->sites.entries[member->idx];
+
+        site->weights_step = fed->life.step;
+        site->has_measured |= fed->plan.only_measures;
+        if (!site->has_measured) /* it has missed its probe, and answers again */
+            site->measurement = 0;
         if (!fed->plan.only_measures)
-            fed->sites.entries[member->idx].correction = fed->tasks;
+            site->correction = fed->tasks;
         fed->roster.exchange_bytes += len;
     }
 }
 
-static void finish_round(struct federation *fed)
+/* The weights have changed, but not their step. */
+static void set_part(struct federation *fed, uint32_t part)
 {
-    struct record record = begin_record(fed, RECORD_STEP);
+    fed->part = part;
+    for (uint32_t i = 0; i < fed->life.members.end; i++)
+        fed->sites.entries[i].weights_step = UINT64_MAX;
+}
 
+static void finish_part(struct federation *fed)
+{
     if (fed->aggregation.clipped > 0) {
         actions_event(fed->life.members.out, EVENT_WARNING,
                       "clipped=%" PRIu64 " round=%" PRIu32
                       " reason=\"weights changed by more than train.federated.clip\"",
-                      fed->aggregation.clipped, record.epoch + 1);
+                      fed->aggregation.clipped, round_of(fed) + 1);
     }
+    set_part(fed, (fed->part + 1) % fed->parts);
+    if (fed->part > 0)
+        return;
+    struct record record = begin_record(fed, RECORD_STEP);
+
     memcpy(record.hash, fed->outcome.hash, sizeof record.hash);
     lifecycle_record(&fed->life, record);
     fed->must_evaluate = round_is_evaluated(fed, ++fed->life.step);
@@ -504,7 +552,7 @@ static void on_trained(struct federation *fed)
     else
         fed->has_probed = fed->is_probe;
     if (!fed->is_probe)
-        finish_round(fed);
+        finish_part(fed);
     if (fed->life.step < fed->config.run.schedule.epochs)
         send_corrections(fed);
 }
@@ -606,6 +654,15 @@ void round_on_computed(void *job)
 
 /* ---------- what comes next ---------- */
 
+static void undo_parts(struct federation *fed)
+{
+    if (fed->part == 0 || fed->life.computing)
+        return;
+    memcpy(fed->weights, fed->round_start, fed->parameters * sizeof(float));
+    memcpy(fed->optimizer, fed->round_start + fed->parameters, optimizer_len(fed));
+    set_part(fed, 0);
+}
+
 /* Only the compute thread changes the weights, so the next round can start meanwhile. */
 static void save(struct federation *fed)
 {
@@ -634,8 +691,10 @@ static void begin_next(struct federation *fed)
 {
     const struct coord_config *run = &fed->config.run;
 
-    if (fed->save_clock.has_failed)
+    if (fed->save_clock.has_failed) {
+        undo_parts(fed);
         save(fed);
+    }
     if (fed->life.is_paused || fed->save_clock.has_failed)
         return;
     if (fed->must_evaluate)
@@ -649,8 +708,10 @@ static void begin_next(struct federation *fed)
             lifecycle_finish(&fed->life, EXIT_DONE, "done");
         return;
     }
-    if ((run->save_every > 0 && fed->life.step % run->save_every == 0) ||
-        save_clock_is_due(&fed->save_clock, fed->life.members.now, 0))
+    const bool is_due = (run->save_every > 0 && fed->life.step % run->save_every == 0) ||
+                        save_clock_is_due(&fed->save_clock, fed->life.members.now, 0);
+
+    if (is_due && fed->part == 0)
         save(fed);
     if (fed->config.has_statistics)
         start_task(fed, TASK_TRAIN);
@@ -671,6 +732,7 @@ void round_advance(void *job)
     if (fed->end_code != EXIT_DONE) {
         const bool is_resumable = fed->end_code != EXIT_NUMERIC;
 
+        undo_parts(fed);
         if (is_resumable)
             save(fed);
         if (!fed->life.computing && !(is_resumable && fed->save_clock.has_failed))

@@ -27,6 +27,12 @@ struct federation {
     bool has_calibrated; /* the targets in data.columns.log have their factors */
     struct scores scores;
 
+    /* A round stands for an epoch on the pooled rows.  Averaging does not add up the sites' steps,
+     * and they would drift apart in longer tasks, so it has several parts that each end in a sum.
+     * Only whole rounds are evaluated and saved. */
+    uint32_t part, parts;
+    float *round_start; /* the weights, then the optimizer's state, before part 0 */
+
     enum federated_task task;
     uint64_t tasks; /* started */
     /* A round without corrections would undo what only some sites have learned.  If a site has

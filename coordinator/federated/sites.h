@@ -22,6 +22,7 @@ struct site_entry {
     uint64_t weights_step; /* of the weights that it holds; UINT64_MAX: none */
     uint64_t correction;   /* the task that its correction comes from; 0: it has none */
     uint64_t measurement;  /* the task that compares its statistics of batch_norm; 0: none */
+    bool has_measured;     /* it has had the result of such a task */
     bool is_cancelling;    /* it gets no task until it has sent FED_IDLE */
     uint64_t cancelled_ns;
 };

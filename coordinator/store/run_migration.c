@@ -49,6 +49,14 @@ bool run_migration_check(const char *dir, char *why, size_t cap)
            is_known(group_migration_format_at(dir), GROUP_FORMAT, dir, why, cap);
 }
 
+bool run_migration_has_old_federation(const char *dir)
+{
+    char path[PATH_MAX];
+
+    text_format(path, sizeof path, "%s/config.json", dir);
+    return config_format_of(path) <= 4;
+}
+
 /* Logged rules.  Servers logged none up to 0.4.0, and rounds none up to 0.5.0. */
 enum { LIMITED_RATE_WITHOUT_WARMUP = 2 };
 

@@ -16,6 +16,9 @@
  * newer release has written there, and `why` is one line.  Other paths pass. */
 bool run_migration_check(const char *dir, char *why, size_t cap);
 
+/* Whether a federated run in `dir` keeps the rules of format 4; see struct federated_settings. */
+bool run_migration_has_old_federation(const char *dir);
+
 /* false: a step of the run in `dir` used a rule that no longer exists, and `why` is one line. */
 bool run_migration_can_replay(const struct replay *replay, const struct config_train *train,
                               const char *dir, char *why, size_t cap);

@@ -125,16 +125,32 @@ static int fail_comparing(struct learner *learner, int err)
                                    : "the node's files changed while they were read");
 }
 
-static int open_ledger(struct learner *learner, const char *node_name)
+static bool has_ledger(const struct learner *learner)
 {
-    const struct nn_dataset *test =
-        learner->test.samples ? learner->test.samples : learner->train.held_out;
-    const int err =
-        row_sketch_make(&learner->ledger.rows, learner->train.samples, test, learner->schema);
+    const struct offers *offers = learner->engine.config->offers;
 
-    if (err < 0)
-        return fail_comparing(learner, err);
-    return ledger_open(&learner->ledger, learner->offer, node_name) < 0 ? fail_ledger(learner) : 0;
+    return offers->secure_min > 0 && offers->has_state_dir;
+}
+
+/* A row that moves to or from the test file changes the sums, so the two files count apart. */
+static void hash_rows(const struct learner *learner, uint64_t held_out, char out[SITE_HASH_MAX])
+{
+    const uint64_t *train = learner->identities[BODY_TRAIN].rows;
+    const uint64_t *test = learner->identities[BODY_TEST].rows;
+    const uint64_t parts[] = {train[0], train[1], test[0], test[1], held_out};
+
+    site_record_hash(parts, sizeof parts, out);
+}
+
+static int open_ledger(struct learner *learner, const struct node_config *config)
+{
+    struct ledger *ledger = &learner->ledger;
+
+    hash_rows(learner, 0, ledger->all_rows);
+    hash_rows(learner, learner->identities[BODY_TRAIN].held_out, ledger->summed_rows);
+    if (ledger_open(ledger, config->offers, learner->offer, config->worker.name) < 0)
+        return fail_ledger(learner);
+    return 0;
 }
 
 static int read_group(struct learner *learner, const struct node_config *config)
@@ -143,7 +159,7 @@ static int read_group(struct learner *learner, const struct node_config *config)
 
     if (config->offers->secure_min == 0)
         return 0;
-    if (config->offers->has_state_dir && open_ledger(learner, config->worker.name) < 0)
+    if (has_ledger(learner) && open_ledger(learner, config) < 0)
         return NN_EINVAL;
     if (!offer->group[0])
         memcpy(offer->site, config->worker.name, sizeof offer->site);
@@ -163,8 +179,7 @@ static int check_pixels(struct learner *learner, const struct config *own)
     const bool lacks_background = own->open.background && run.background == NN_BACKGROUND_WHITE;
     struct nn_pixels best;
 
-    if (learner->sources[BODY_TRAIN].format != NN_FOLDER || !learner->starts_from_seed ||
-        !(lacks_levels || lacks_background))
+    if (learner->sources[BODY_TRAIN].format != NN_FOLDER || !(lacks_levels || lacks_background))
         return 0;
     if (nn_images_choose_pixels(&best, &learner->sources[BODY_TRAIN], &learner->options,
                                 &learner->error) < 0)
@@ -219,11 +234,15 @@ static int read_set(struct learner *learner, struct offers *offers, enum body_wh
     struct nn_data_options options = learner->options;
 
     /* As in a pooled run, these settle doubts about the training data.  The schema has the listed
-     * sentinels, and a run that has begun keeps its reading. */
+     * sentinels. */
     options.robust.sentinels = has_setting(learner, " data.columns.sentinels=") ? "" : NULL;
-    options.accepts_unusable =
-        learner->settings.start_round > 0 || has_setting(learner, " data.check_values=false");
-    const int err = nn_data_read(data, learner->schema, source, &options, &report);
+    options.accepts_unusable = has_setting(learner, " data.check_values=false");
+    struct nn_site_identity *identity = &learner->identities[which];
+
+    identity->holds_out_blocks = !learner->settings.has_old_rules;
+    const int err = has_ledger(learner)
+                        ? nn_site_read(data, learner->schema, source, &options, &report, identity)
+                        : nn_data_read(data, learner->schema, source, &options, &report);
 
     table_converter_release();
     if (err < 0 || loading_check_targets(learner->engine.model, data->samples, &learner->error) < 0)
@@ -231,12 +250,31 @@ static int read_set(struct learner *learner, struct offers *offers, enum body_wh
     return loading_check_targets(learner->engine.model, data->held_out, &learner->error);
 }
 
-/* 1, 0 or an error.  Like the ledger, it counts copies of a row once, unless the site enters any
- * sum. */
+/* 1, 0 or an error.  Copies of a row count once, unless the site enters any sum. */
 static int has_enough_rows(const struct offers *offers, const struct nn_dataset *data)
 {
-    return offers->secure_min > 0 ? row_sketch_has_enough(data)
-                                  : nn_dataset_count(data) >= FEDERATED_SAMPLES_MIN;
+    if (offers->secure_min == 0)
+        return nn_dataset_count(data) >= FEDERATED_SAMPLES_MIN;
+    const size_t width = nn_site_row_width(data);
+    uint64_t hashes[FEDERATED_SAMPLES_MIN];
+    size_t count = 0;
+    float *row = calloc(width, sizeof *row);
+    int err = row ? 0 : NN_ENOMEM;
+
+    for (uint64_t id = 0; err == 0 && count < FEDERATED_SAMPLES_MIN && id < nn_dataset_count(data);
+         id++) {
+        size_t first = 0;
+
+        err = nn_site_row(data, id, row) ? 0 : NN_EIO;
+        for (size_t i = 0; i < width; i++) /* there is one NaN, and no -0 */
+            row[i] = isnan(row[i]) ? NAN : row[i] + 0.0f;
+        hashes[count] = nn_hash64(row, width * sizeof *row);
+        while (hashes[first] != hashes[count])
+            first++;
+        count += first == count;
+    }
+    free(row);
+    return err < 0 ? err : count == FEDERATED_SAMPLES_MIN;
 }
 
 static int read_files(struct learner *learner, struct offers *offers)
@@ -295,26 +333,27 @@ static void note(struct learner *learner, const char *text)
 static bool has_leaf_of_one(const struct schedule *schedule)
 {
     const uint64_t batches = schedule_epoch_batches(schedule);
-    const uint64_t used = schedule->drop_last ? batches * schedule->batch : schedule->samples;
-    const uint64_t shortest = used / batches, longest = shortest + (used % batches > 0);
+    const uint64_t shortest = schedule->samples / batches;
+    const uint64_t longest = shortest + (schedule->samples % batches > 0);
 
     return shortest % schedule->leaf == 1 || longest % schedule->leaf == 1;
 }
 
-/* As in a pooled run, train.drop_last is by default true where that keeps batch_norm from erasing
- * samples.  A run that leaves it open does not list it. */
+/* batch_norm erases a leaf of one sample.  A pooled run then drops the last batch, but a site takes
+ * smaller leaves: sums with and without a few dropped rows would reveal them. */
 static void suit_batch_norm(struct learner *learner)
 {
-    struct schedule *schedule = &learner->engine.schedule, dropping = *schedule;
+    struct schedule *schedule = &learner->engine.schedule, smaller = *schedule;
 
     if (!loading_normalizes_vectors(learner->engine.model) || !has_leaf_of_one(schedule))
         return;
-    dropping.drop_last = schedule->samples >= schedule->batch;
-    if (!has_setting(learner, " train.drop_last=") && !has_leaf_of_one(&dropping))
-        *schedule = dropping;
+    while (smaller.leaf > 2 && has_leaf_of_one(&smaller))
+        smaller.leaf--;
+    if (!has_leaf_of_one(&smaller))
+        *schedule = smaller;
     else
         note(learner, "some batches end in a leaf of one sample, which batch_norm erases; the run "
-                      "should adjust train.batch or set train.drop_last");
+                      "should adjust train.batch or train.leaf");
 }
 
 /* The node is the only worker of a `local` run that averages once per epoch. */
@@ -336,6 +375,13 @@ static int plan_rounds(struct learner *learner)
     if (!has_enough)
         return refuse(learner, "the node has fewer than %d distinct training samples",
                       FEDERATED_SAMPLES_MIN);
+    if (has_ledger(learner) && welcome->batch < FEDERATED_SAMPLES_MIN &&
+        !learner->settings.has_old_rules) {
+        return refuse(learner,
+                      "train.batch is %u, and so small a batch could be singled out "
+                      "(allowed: at least %d, unless the site chooses --require-secure 1)",
+                      welcome->batch, FEDERATED_SAMPLES_MIN);
+    }
     welcome->train = describe(engine->train);
     welcome->test = describe(engine->test);
     *schedule =
@@ -343,7 +389,6 @@ static int plan_rounds(struct learner *learner)
                           .batch = welcome->batch,
                           .leaf = welcome->leaf < samples ? welcome->leaf : (uint32_t)samples,
                           .epochs = welcome->epochs * learner->settings.local_epochs,
-                          .drop_last = welcome->drop_last && samples >= welcome->batch,
                           .workers = 1};
     suit_batch_norm(learner);
     schedule->sync_every = (uint32_t)schedule_epoch_batches(schedule);
@@ -361,10 +406,21 @@ int learner_open(struct learner *learner, const struct node_config *config,
                  const struct message *welcome, const uint8_t *body, const struct pieces *setup)
 {
     learner->engine.config = config;
+    learner->ledger.run_id = welcome->run_id;
     if (read_run(learner, body, welcome->body_len, setup) < 0)
         return NN_EINVAL;
     choose_table_reading(learner, &config->offers->config);
     return check_rules(learner, config->offers);
+}
+
+/* Two runs that shuffled alike could end a round a few rows apart.  The order therefore depends on
+ * the whole run, and on the rows, which the coordinator does not know. */
+static uint64_t private_seed(const struct learner *learner)
+{
+    const uint64_t parts[] = {nn_hash64(learner->hash, strlen(learner->hash)),
+                              learner->identities[BODY_TRAIN].order};
+
+    return nn_hash64(parts, sizeof parts);
 }
 
 static struct replica_config replica_config_of(const struct learner *learner)
@@ -378,20 +434,18 @@ static struct replica_config replica_config_of(const struct learner *learner)
     /* local_round takes the steps, so the replica only computes the gradients of batches. */
     config.leaves.schedule.batch = schedule_gradient_max(&engine->schedule);
     config.leaves.schedule.workers = 0;
+    if (has_ledger(learner))
+        config.leaves.seed = private_seed(learner);
     config.leaves.normalize.scale =
         loading_scale(engine->welcome.scale, nn_dataset_element(engine->train));
     return config;
 }
 
-/* For settings that a pooled run refuses at its start, and only warns of when it resumes.  The
- * error may quote the node's values, so the coordinator gets only `refusal`. */
+/* For settings that a pooled run refuses at its start.  The error may quote the node's values, so
+ * the coordinator gets only `refusal`. */
 static int refuse_settings(struct learner *learner, const struct nn_error *error,
                            const char *refusal)
 {
-    if (learner->settings.start_round > 0) {
-        note(learner, error->text);
-        return 0;
-    }
     refuse(learner, "%s; see the node's log", refusal);
     learner->error = *error;
     return NN_EINVAL;
@@ -559,8 +613,7 @@ int learner_keep_group(struct learner *learner, const char *group)
 
     if (learner->ready.secure_min == 0)
         return 0;
-    if (learner->engine.config->offers->has_state_dir &&
-        ledger_record(&learner->ledger, offer, group) < 0)
+    if (has_ledger(learner) && ledger_record(&learner->ledger, offer, group) < 0)
         return fail_ledger(learner);
     text_format(offer->group, sizeof offer->group, "%s", group);
     return 0;
@@ -576,7 +629,7 @@ static void set_counters(struct learner *learner, const struct leaves_sum *sum)
 static int put_sums(struct learner *learner, enum federated_task task)
 {
     federated_put_sums(task, learner->sums, sum_count(learner, task), learner->result->values);
-    set_counters(learner, &(struct leaves_sum){.samples = learner->ready.samples});
+    set_counters(learner, &(struct leaves_sum){.samples = nn_site_count(&learner->train)});
     return 0;
 }
 
@@ -633,14 +686,10 @@ int learner_preprocess(struct learner *learner, const char *schema, size_t len)
     return err < 0 ? err : open_rounds(learner);
 }
 
-/* Those of the round's largest site.  No site's own choice of drop_last may change them. */
 static uint64_t round_steps(const struct learner *learner, const struct federated_plan *plan)
 {
-    const struct body_welcome *welcome = &learner->engine.welcome;
     const struct schedule largest = {.samples = plan->samples_max,
-                                     .batch = welcome->batch,
-                                     .drop_last =
-                                         welcome->drop_last && plan->samples_max >= welcome->batch};
+                                     .batch = learner->engine.welcome.batch};
 
     return schedule_epoch_batches(&largest) * learner->settings.local_epochs;
 }
@@ -648,16 +697,18 @@ static uint64_t round_steps(const struct learner *learner, const struct federate
 int learner_train(struct learner *learner, const struct message *task,
                   const struct federated_plan *plan, const atomic_bool *cancelled)
 {
-    const struct local_round_work work = {.weights = learner->weights,
-                                          .pass = schedule_work(&learner->engine.schedule, 0, 0),
-                                          .passes = learner->settings.local_epochs,
-                                          .steps = round_steps(learner, plan),
-                                          .round = task->fed_task.round,
-                                          .rounds = learner->engine.welcome.epochs,
-                                          .reshuffles = task->fed_task.reshuffles,
-                                          .proximal = learner->settings.proximal,
-                                          .plan = *plan,
-                                          .cancelled = cancelled};
+    const struct local_round_work work = {
+        .weights = learner->weights,
+        .pass = schedule_work(&learner->engine.schedule, 0, 0),
+        .passes = learner->settings.local_epochs,
+        .steps = round_steps(learner, plan),
+        .round = (uint64_t)task->fed_task.round * plan->parts + plan->part,
+        .rounds = (uint64_t)learner->engine.welcome.epochs * plan->parts,
+        .reshuffles = task->fed_task.reshuffles,
+        .proximal = learner->settings.proximal,
+        .restarts_optimizer = learner->settings.has_old_rules,
+        .plan = *plan,
+        .cancelled = cancelled};
     float *values = learner->result->values;
     struct leaves_sum sum;
 
@@ -681,8 +732,8 @@ void learner_take_mean(struct learner *learner, const struct message *task,
                        const struct federated_plan *plan, const float *mean)
 {
     if (plan->only_measures)
-        learner->has_norm_shift |=
-            norm_shift_is_large(&learner->local, plan, mean, task->fed_task.round == 0);
+        learner->has_norm_shift |= norm_shift_is_large(
+            &learner->local, plan, mean, task->fed_task.round == 0 && plan->part == 0);
     else
         local_round_correct(&learner->local, mean);
 }
@@ -730,10 +781,8 @@ static bool add_predictions(struct learner *learner, const struct nn_dataset *da
 
 int learner_calibrate(struct learner *learner)
 {
-    const struct nn_dataset *held_out = learner->train.held_out; /* --offer-test stays a test */
-    /* The sum of their targets does not depend on the weights, so an earlier sum could be
-     * subtracted from it.  A few rows must not enter it, not even among the training samples. */
-    const bool counts_held_out = held_out && learner->engine.test && !learner->ledger.is_test_close;
+    const struct nn_dataset *held_out = learner->train.held_out;   /* --offer-test stays a test */
+    const bool counts_held_out = held_out && learner->engine.test; /* they are not too few */
     const size_t count = sum_count(learner, TASK_CALIBRATE);
 
     memset(learner->sums, 0, count * sizeof *learner->sums);

@@ -9,7 +9,7 @@
 
 #include <cluster/proto/federated.h>
 #include <cluster/runtime/pieces.h>
-#include <nn/data.h>
+#include <nn/internal/site_data.h>
 #include <node/federated/ledger.h>
 #include <node/federated/local_round.h>
 #include <node/train/engine.h>
@@ -30,6 +30,7 @@ struct learner {
     struct config_csv csv;       /* how the offered tables are read */
     struct nn_data_options options;
     struct nn_data train, test;
+    struct nn_site_identity identities[2]; /* by enum body_which, for the ledger */
     struct nn_result *leaf_results;
     double *sums;
     float *weights;

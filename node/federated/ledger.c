@@ -3,191 +3,286 @@
 
 #include <cluster/util/text.h>
 
-#include <string.h>
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
-/* What the records in the state directory say about the rows. */
+#define OLD_PREFIX "group-"
+
+/* How well a line describes the offered data.  The best one gives it its group. */
+enum { MATCH_DATASET = 1, MATCH_NAME = 2, MATCH_FILE = 4, MATCH_ROWS = 8 };
+
+/* What the records say about the rows. */
 struct review {
     struct ledger *ledger;
-    const char *given_name; /* of the site, for which to look first */
-    struct membership own;  /* group "": the rows have none so far */
-    bool is_settled;        /* their name in it */
-    bool has_same;          /* the offered file's records have this very sketch */
+    const char *dataset, *name;
+    bool is_joined; /* since then, other sites of this run and machine may have added lines */
+    char run[SITE_HASH_MAX];
+    enum ledger_place place; /* of the record that is being read */
+    const char *path;
+
+    bool has_sums, is_allowed;
+    bool has_line[LEDGER_PLACES]; /* that ledger_record would add */
+    bool has_state_sums;
+    int match; /* of the best line */
+    bool is_ambiguous;
+    char site[BODY_NAME_MAX], group[FEDERATED_GROUP_MAX];
+    char bound[FEDERATED_GROUP_MAX];    /* the group of the same rows or file; "": none */
+    char conflict_path[STATE_PATH_MAX]; /* of a record that binds them to a different one */
 };
 
-static int read_group(struct ledger *ledger, struct membership *out, const char *name,
-                      const char *site)
+static bool is_same(const char *a, const char *b)
 {
-    return state_dir_read_group(out, name, site, ledger->error.text, sizeof ledger->error.text);
+    return strcmp(a, b) == 0;
 }
 
-static int bind_group(struct review *review, const struct membership *earlier, const char *name)
+static const char *file_at(const struct ledger *ledger, enum ledger_place place)
+{
+    return place == LEDGER_BESIDE ? ledger->base_name : ledger->real_path;
+}
+
+static void weigh_group(struct review *review, const struct site_line *line, int match)
+{
+    if (match >= MATCH_FILE && !review->bound[0])
+        text_format(review->bound, sizeof review->bound, "%s", line->group);
+    if (match >= MATCH_FILE && !is_same(review->bound, line->group))
+        text_format(review->conflict_path, sizeof review->conflict_path, "%s", review->path);
+    if (match == review->match)
+        review->is_ambiguous |= match == MATCH_DATASET && !is_same(review->site, line->site);
+    if (match <= review->match || match == MATCH_NAME || review->is_joined)
+        return;
+    review->match = match;
+    review->is_ambiguous = false;
+    text_format(review->site, sizeof review->site, "%s", line->site);
+    text_format(review->group, sizeof review->group, "%s", line->group);
+    text_format(review->ledger->group_path, STATE_PATH_MAX, "%s", review->path);
+}
+
+static void on_line(void *context, const struct site_line *line)
+{
+    struct review *review = context;
+    const struct ledger *ledger = review->ledger;
+    const bool has_summed_rows = is_same(line->rows, ledger->summed_rows);
+
+    review->is_allowed |= has_summed_rows;
+    if (line->kind != SITE_LINE_SUM)
+        return;
+    /* An old line names no data set, so it stands for the first one that is summed. */
+    const bool has_dataset =
+        line->dataset[0] ? is_same(line->dataset, review->dataset) : !review->has_state_sums;
+    const int of_data = MATCH_ROWS * is_same(line->rows, ledger->all_rows) +
+                        MATCH_FILE * is_same(line->file, file_at(ledger, review->place));
+    const bool has_name = is_same(line->site, review->name);
+    const int match = of_data + MATCH_NAME * has_name + MATCH_DATASET * has_dataset;
+    const bool is_neighbour = (review->place != LEDGER_STATE && ledger->offers->has_node_name) ||
+                              (review->is_joined && is_same(line->run, review->run));
+
+    if (is_neighbour && !of_data && !has_name)
+        return;
+    review->has_sums = true;
+    review->has_state_sums |= review->place == LEDGER_STATE && line->dataset[0];
+    review->has_line[review->place] |=
+        has_summed_rows && (match & MATCH_FILE) && has_name && has_dataset;
+    weigh_group(review, line, match);
+}
+
+static int read_record(struct review *review, const char *path, const char *old_file)
+{
+    struct nn_error *error = &review->ledger->error;
+
+    review->path = path;
+    return site_record_read(path, old_file, (struct site_record_reader){on_line, review},
+                            error->text, sizeof error->text);
+}
+
+static int fail_at(struct ledger *ledger, const char *path)
+{
+    text_format(ledger->error.text, sizeof ledger->error.text, "%s: %s", path, strerror(errno));
+    return -1;
+}
+
+static int read_old_records(struct review *review)
+{
+    char path[STATE_PATH_MAX];
+    struct dirent **entries;
+    int err = 0;
+
+    state_dir_path("", "", path);
+    const int count = scandir(path, &entries, NULL, alphasort);
+
+    if (count < 0)
+        return fail_at(review->ledger, path);
+    review->place = LEDGER_STATE;
+    for (int i = 0; i < count; i++) {
+        const char *file = entries[i]->d_name;
+
+        state_dir_path("", file, path);
+        if (err == 0 && strncmp(file, OLD_PREFIX, strlen(OLD_PREFIX)) == 0)
+            err = read_record(review, path, file + strlen(OLD_PREFIX));
+        free(entries[i]);
+    }
+    free(entries);
+    review->path = NULL;
+    return err;
+}
+
+/* The record that outlasts the state directory. */
+static enum ledger_place lasting_place(const struct ledger *ledger)
+{
+    return ledger->offers->record_dir ? LEDGER_NAMED : LEDGER_BESIDE;
+}
+
+static void lasting_dir(const struct ledger *ledger, char dir[STATE_PATH_MAX])
+{
+    text_format(dir, STATE_PATH_MAX, "%s", ledger->paths[lasting_place(ledger)]);
+    char *slash = strrchr(dir, '/');
+
+    slash[slash == dir] = '\0';
+}
+
+/* The command may be longer than an error, and must not be cut. */
+static int ask_for_consent(const struct review *review)
 {
     struct ledger *ledger = review->ledger;
-    char path[STATE_PATH_MAX];
+    const bool has_group = review->group[0] != '\0';
+    char dir[STATE_PATH_MAX], command[4 * STATE_PATH_MAX] = "";
 
-    state_dir_path(STATE_GROUP, name, path);
-    if (review->own.group[0] && strcmp(review->own.group, earlier->group) != 0) {
+    lasting_dir(ledger, dir);
+    text_append_word(command, sizeof command, program_invocation_name);
+    text_append_option(command, sizeof command, "--record", dir);
+    text_append_option(command, sizeof command, "--consent", ledger->summed_rows);
+    fprintf(stderr,
+            "This site has entered sums before, and has no record of these rows. By subtracting "
+            "the sums, the coordinator could work out the total of the rows that were added, "
+            "removed or changed, which for one person is that person's exact values%s. To consent "
+            "for these rows only, run this command and start the node again:\n %s\n",
+            has_group ? "" : ", and the totals of any site by which the groups differ", command);
+    ledger->refusal = "the node's rows may have changed since an earlier sum, which needs its "
+                      "owner's consent; its log has the command";
+    text_format(ledger->error.text, sizeof ledger->error.text, "%s", ledger->refusal);
+    return -1;
+}
+
+static int review_records(struct review *review)
+{
+    struct ledger *ledger = review->ledger;
+
+    text_format(review->run, sizeof review->run, "%016" PRIx64, ledger->run_id);
+    for (review->place = LEDGER_STATE; review->place < LEDGER_PLACES; review->place++) {
+        const char *path = ledger->paths[review->place];
+
+        if (path[0] && read_record(review, path, NULL) < 0)
+            return -1;
+    }
+    if (read_old_records(review) < 0)
+        return -1;
+    if (review->is_ambiguous) /* the records are those of several sites, and none is this one */
+        review->group[0] = ledger->group_path[0] = '\0';
+    if (review->conflict_path[0]) {
         ledger->refusal = "the node's rows have been summed in a different group, and the "
                           "difference of the two sums could reveal single sites";
-        text_format(ledger->error.text, sizeof ledger->error.text,
-                    "%s; it can take part in the group that is kept in %s", ledger->refusal, path);
+        text_format(ledger->error.text, sizeof ledger->error.text, "%s; see %s", ledger->refusal,
+                    review->conflict_path);
         return -1;
     }
-    /* Sites on one machine may have related rows, so a record with this node's name comes first. */
-    if (!review->is_settled && (!review->own.group[0] || earlier->has_given_name)) {
-        review->own = *earlier;
-        memcpy(ledger->group_path, path, sizeof path);
-    }
+    return review->has_sums && !review->is_allowed ? ask_for_consent(review) : 0;
+}
+
+/* An image folder has the record inside, since it may be all that a container has mounted.  For
+ * that reason, there is no lasting place beside a file that is mounted alone. */
+static int find_records(struct ledger *ledger, const char *offered)
+{
+    const char *named = ledger->offers->record_dir;
+    char real[STATE_PATH_MAX], dir[STATE_PATH_MAX];
+    struct statx info;
+
+    if (!realpath(offered, real) || statx(AT_FDCWD, real, 0, STATX_TYPE, &info) < 0)
+        return fail_at(ledger, offered);
+    const bool is_folder = S_ISDIR(info.stx_mode);
+    const char *base = is_folder ? real + strlen(real) : strrchr(real, '/');
+
+    site_record_hash(real, strlen(real), ledger->real_path);
+    site_record_hash(base, strlen(base), ledger->base_name);
+    state_dir_path("sums", "", ledger->paths[LEDGER_STATE]);
+    text_format(ledger->paths[LEDGER_BESIDE], STATE_PATH_MAX, "%.*s/" SITE_RECORD_FILE,
+                (int)(base - real), real);
+    if (named && !realpath(named, real))
+        return fail_at(ledger, named);
+    if (named)
+        text_format(ledger->paths[LEDGER_NAMED], STATE_PATH_MAX, "%s/" SITE_RECORD_FILE, real);
+    lasting_dir(ledger, dir);
+    const bool is_mounted_alone =
+        !named && !is_folder && (info.stx_attributes & STATX_ATTR_MOUNT_ROOT);
+
+    if (!is_mounted_alone && access(dir, W_OK | X_OK) == 0)
+        return 0;
+    text_format(ledger->error.text, sizeof ledger->error.text,
+                "a site must keep a record beside its data, or in a lasting directory that its "
+                "owner names with --record DIR; %s: %s",
+                dir, is_mounted_alone ? "only the offered file is mounted there" : strerror(errno));
+    return -1;
+}
+
+int ledger_open(struct ledger *ledger, const struct offers *offers, struct offer *offer,
+                const char *node_name)
+{
+    struct review review = {.ledger = ledger, .dataset = offer->name, .name = node_name};
+
+    ledger->offers = offers;
+    ledger->refusal = "the node cannot keep its record; see its log";
+    if (find_records(ledger, offer->files[BODY_TRAIN].samples) < 0 || review_records(&review) < 0)
+        return -1;
+    text_format(offer->site, sizeof offer->site, "%s", review.group[0] ? review.site : node_name);
+    memcpy(offer->group, review.group, sizeof offer->group);
     return 0;
 }
 
-static int refuse_close(struct ledger *ledger, const char *name)
+static int add_lines(const struct review *review, enum ledger_place place)
 {
-    char path[STATE_PATH_MAX];
-
-    state_dir_path(STATE_ROWS, name, path);
-    ledger->refusal = "only a few of the node's rows have changed since an earlier sum, which "
-                      "would reveal them; it can take part again when more have changed";
-    text_format(ledger->error.text, sizeof ledger->error.text,
-                "only a few rows have changed since an earlier sum, which would reveal them; the "
-                "site can take part again with the earlier rows, train.seed and data.validation, "
-                "or when %d distinct training rows have been added or removed (an edit counts "
-                "twice); see %s",
-                ROW_SKETCH_DIFFERENCE_MIN, path);
-    return -1;
-}
-
-static int refuse_similar_count(struct ledger *ledger, const char *name)
-{
-    char path[STATE_PATH_MAX];
-
-    state_dir_path(STATE_ROWS, name, path);
-    ledger->refusal = "the node cannot rule out that only a few rows have changed since an earlier "
-                      "sum; it can take part again when their number has changed more";
-    text_format(ledger->error.text, sizeof ledger->error.text,
-                "the values differ from those of an earlier sum, but perhaps only a few rows have "
-                "changed, which a new sum would reveal; the site can take part again with the "
-                "earlier rows and values, or when it has at least %d more or fewer distinct "
-                "training rows; see %s",
-                ROW_SKETCH_DIFFERENCE_MIN, path);
-    return -1;
-}
-
-static int refuse_unsketched(struct ledger *ledger)
-{
-    char path[STATE_PATH_MAX];
-
-    state_dir_path(STATE_ROWS, ledger->name, path);
-    ledger->refusal = "the node's file was modified after an earlier release had summed it, and a "
-                      "new sum could reveal the changed rows; see its log";
-    text_format(ledger->error.text, sizeof ledger->error.text,
-                "the file was modified after an earlier release had summed it, and a new sum could "
-                "reveal the changed rows; if none or at least %d differ from each earlier sum, "
-                "the site can take part again after: touch",
-                ROW_SKETCH_DIFFERENCE_MIN);
-    text_append_word(ledger->error.text, sizeof ledger->error.text, path);
-    return -1;
-}
-
-static int find_group(void *context, const char *name, const struct row_sketch *sketch)
-{
-    struct review *review = context;
     struct ledger *ledger = review->ledger;
-    struct membership earlier;
+    struct nn_error *error = &ledger->error;
+    struct site_line line = {SITE_LINE_SUM,   ledger->all_rows, file_at(ledger, place), review->run,
+                             review->dataset, review->name,     review->bound};
 
-    if (!row_sketch_compare(&ledger->rows, sketch).is_related)
+    if (review->has_line[place])
         return 0;
-    if (read_group(ledger, &earlier, name, review->given_name) < 0)
+    if (site_record_add(ledger->paths[place], &line, error->text, sizeof error->text) < 0)
         return -1;
-    return earlier.group[0] ? bind_group(review, &earlier, name) : 0;
-}
-
-static int check_difference(void *context, const char *name, const struct row_sketch *sketch)
-{
-    struct review *review = context;
-    struct ledger *ledger = review->ledger;
-    const struct row_comparison comparison = row_sketch_compare(&ledger->rows, sketch);
-    struct membership earlier;
-
-    review->has_same |= strcmp(name, ledger->name) == 0 &&
-                        memcmp(sketch, &ledger->rows.sketch, sizeof *sketch) == 0;
-    if (read_group(ledger, &earlier, name, review->own.site) < 0)
-        return -1;
-    const bool is_in_group = earlier.group[0] && strcmp(earlier.group, review->own.group) == 0;
-    const bool is_of_peer =
-        is_in_group && !earlier.has_given_name && strcmp(name, ledger->name) != 0;
-
-    if (is_of_peer)
-        return 0;
-    ledger->is_test_close |= comparison.is_test_close;
-    if (comparison.is_close)
-        return refuse_close(ledger, name);
-    return comparison.may_be_close && is_in_group ? refuse_similar_count(ledger, name) : 0;
-}
-
-/* Fills *filed with the group of the offered file itself. */
-static int review_records(struct review *review, struct membership *filed)
-{
-    struct ledger *ledger = review->ledger;
-    char *why = ledger->error.text;
-    const size_t cap = sizeof ledger->error.text;
-
-    if (read_group(ledger, filed, ledger->name, review->given_name) < 0 ||
-        (filed->group[0] && bind_group(review, filed, ledger->name) < 0))
-        return -1;
-    review->is_settled |= filed->group[0] != '\0';
-    if (state_dir_visit_rows(find_group, review, why, cap) < 0)
-        return -1;
-    return state_dir_visit_rows(check_difference, review, why, cap);
-}
-
-int ledger_open(struct ledger *ledger, struct offer *offer, const char *node_name)
-{
-    struct review review = {.ledger = ledger, .given_name = node_name};
-    struct membership filed;
-    char *why = ledger->error.text;
-    const size_t cap = sizeof ledger->error.text;
-
-    ledger->refusal = "the node cannot keep its group; see its log";
-    text_format(review.own.site, sizeof review.own.site, "%s", node_name);
-    const int lock =
-        state_dir_name(offer, ledger->name, why, cap) < 0 ? -1 : state_dir_lock(why, cap);
-
-    if (lock < 0)
-        return -1;
-    const int err = state_dir_has_unsketched_change(offer, ledger->name)
-                        ? refuse_unsketched(ledger)
-                        : review_records(&review, &filed);
-
-    close(lock);
-    memcpy(offer->site, review.own.site, sizeof offer->site);
-    memcpy(offer->group, review.own.group, sizeof offer->group);
-    return err;
+    line.rows = ledger->summed_rows;
+    return is_same(ledger->summed_rows, ledger->all_rows)
+               ? 0
+               : site_record_add(ledger->paths[place], &line, error->text, sizeof error->text);
 }
 
 int ledger_record(struct ledger *ledger, const struct offer *offer, const char *group)
 {
-    struct review review = {.ledger = ledger, .given_name = offer->site, .is_settled = true};
-    struct membership filed;
-    char *why = ledger->error.text;
-    const size_t cap = sizeof ledger->error.text;
-
     if (ledger->is_recorded)
         return 0;
-    const int lock = state_dir_lock(why, cap);
+    struct review review = {
+        .ledger = ledger, .dataset = offer->name, .name = offer->site, .is_joined = true};
+    const int lock = state_dir_lock(ledger->error.text, sizeof ledger->error.text);
 
     if (lock < 0)
         return -1;
-    text_format(review.own.site, sizeof review.own.site, "%s", offer->site);
-    text_format(review.own.group, sizeof review.own.group, "%s", group);
-    int err = review_records(&review, &filed);
-
-    if (err == 0 && !filed.has_given_name)
-        err = state_dir_write_group(ledger->name, &review.own, why, cap);
-    if (err == 0 && !review.has_same)
-        err = state_dir_write_rows(ledger->name, &ledger->rows.sketch, why, cap);
+    text_format(review.bound, sizeof review.bound, "%s", group);
+    text_format(review.group, sizeof review.group, "%s", offer->group);
+    ledger->is_recorded = review_records(&review) == 0 &&
+                          add_lines(&review, lasting_place(ledger)) == 0 &&
+                          add_lines(&review, LEDGER_STATE) == 0;
     close(lock);
-    ledger->is_recorded = err == 0;
-    return err;
+    return ledger->is_recorded ? 0 : -1;
+}
+
+int ledger_consent(const char *dir, const char *rows, char *why, size_t cap)
+{
+    char path[STATE_PATH_MAX];
+
+    text_format(path, sizeof path, "%s/" SITE_RECORD_FILE, dir);
+    return site_record_add(path, &(struct site_line){.kind = SITE_LINE_CONSENT, .rows = rows}, why,
+                           cap);
 }

@@ -31,8 +31,9 @@ int local_round_open(struct local_round *local, struct replica *replica)
     local->state = nn_floats(state_floats(local) + 1);
     local->mean_gradient = nn_floats(parameter_count(local));
     local->correction = nn_floats(parameter_count(local));
+    local->velocity = nn_floats(parameter_count(local));
     const bool has_memory = local->weights && local->gradient && local->state &&
-                            local->mean_gradient && local->correction;
+                            local->mean_gradient && local->correction && local->velocity;
 
     return has_memory ? 0 : NN_ENOMEM;
 }
@@ -44,6 +45,7 @@ void local_round_close(struct local_round *local)
     nn_floats_free(local->state);
     nn_floats_free(local->mean_gradient);
     nn_floats_free(local->correction);
+    nn_floats_free(local->velocity);
     *local = (struct local_round){.replica = NULL};
 }
 
@@ -104,7 +106,7 @@ static struct nn_optim optimizer_at(const struct local_round *local,
     struct nn_optim optim = replica_settings(local->replica)->optim;
 
     optim.steps = work->rounds * work->steps;
-    optim.rate_every *= work->steps;
+    optim.rate_every *= work->steps * work->plan.parts;
     optim.lr = nn_optim_rate(&optim, work->round * work->steps + idx + 1);
     optim.rate = NN_RATE_CONSTANT;
     optim.warmup = 0;
@@ -123,14 +125,17 @@ static int take_step(struct local_round *local, const struct local_round_work *w
         .step = work->round * work->steps + idx,
         .epoch = (uint32_t)epoch,
         .batch = schedule_local(&work->pass, (uint32_t)(idx % work->pass.steps))};
-    const struct nn_optim optim = optimizer_at(local, work, idx);
-    const struct nn_update update = {.step = idx + 1,
+    struct nn_optim optim = optimizer_at(local, work, idx);
+    const struct nn_update update = {.step = ++local->state_steps,
                                      .samples = batch.batch.count,
                                      .weights = local->weights,
                                      .grad_sum = local->gradient,
                                      .state = local->state};
     struct leaves_sum uncounted = {.finite = true};
 
+    /* RMSProp has no correction of bias, and its large first steps would upset a trained model. */
+    if (optim.kind == NN_RMSPROP && local->has_late_state)
+        optim.lr *= sqrt(1 - pow(optim.beta2, (double)local->state_steps));
     if (replica_batch_gradient(local->replica, batch, local->gradient,
                                pass < work->passes ? sum : &uncounted) < 0)
         return NN_ENOMEM;
@@ -141,20 +146,27 @@ static int take_step(struct local_round *local, const struct local_round_work *w
     return 0;
 }
 
-/* How far the round's steps move a weight whose gradient is always 1.  0: the optimizer is not
- * linear in the gradients. */
-static double unit_change(const struct local_round *local, const struct local_round_work *work)
+static double momentum_of(const struct local_round *local)
 {
     const struct nn_optim *optim = &replica_settings(local->replica)->optim;
-    const bool has_momentum = optim->kind == NN_MOMENTUM || optim->kind == NN_NESTEROV;
-    const double momentum = has_momentum ? optim->momentum : 0;
-    double velocity = 0, change = 0;
 
-    if (optim->kind != NN_SGD && !has_momentum)
+    return optim->kind == NN_MOMENTUM || optim->kind == NN_NESTEROV ? optim->momentum : 0;
+}
+
+/* How far the round's steps move a weight with this first velocity and a constant gradient.  0: the
+ * optimizer is not linear in the gradients. */
+static double change_by(const struct local_round *local, const struct local_round_work *work,
+                        double velocity, double gradient)
+{
+    const enum nn_optim_kind kind = replica_settings(local->replica)->optim.kind;
+    const double momentum = momentum_of(local);
+    double change = 0;
+
+    if (kind != NN_SGD && kind != NN_MOMENTUM && kind != NN_NESTEROV)
         return 0;
     for (uint64_t idx = 0; idx < work->steps; idx++) {
-        velocity = momentum * velocity + 1;
-        const double step = optim->kind == NN_NESTEROV ? 1 + momentum * velocity : velocity;
+        velocity = momentum * velocity + gradient;
+        const double step = kind == NN_NESTEROV ? gradient + momentum * velocity : velocity;
 
         change += optimizer_at(local, work, idx).lr * step;
     }
@@ -187,6 +199,7 @@ static bool derive_mean(struct local_round *local, const struct local_round_work
 {
     const struct nn_model *model = replica_settings(local->replica)->model;
     const float clip = (float)work->plan.clip, most = (float)local_round_mean_max(&work->plan);
+    const float coasting = (float)change_by(local, work, 1, 0);
     bool fits = true;
 
     local->mean_factor = derived_factor(&work->plan, unit);
@@ -196,7 +209,8 @@ static bool derive_mean(struct local_round *local, const struct local_round_work
         for (size_t i = tensor.offset; !tensor.moving && i < tensor.offset + tensor.count; i++) {
             const float change = limited(work->weights[i] - local->weights[i], clip);
 
-            local->mean_gradient[i] = change / unit - local->correction[i];
+            local->mean_gradient[i] =
+                (change - coasting * local->velocity[i]) / unit - local->correction[i];
             fits = fits && fabsf(local->mean_factor * local->mean_gradient[i]) <= most;
         }
     }
@@ -214,7 +228,15 @@ int local_round_train(struct local_round *local, const struct local_round_work *
     const size_t count = parameter_count(local);
 
     memcpy(local->weights, work->weights, count * sizeof(float));
-    memset(local->state, 0, state_floats(local) * sizeof(float));
+    if (!work->plan.keeps_correction || work->restarts_optimizer) {
+        memset(local->state, 0, state_floats(local) * sizeof(float));
+        memset(local->velocity, 0, count * sizeof(float));
+        local->state_steps = 0;
+        local->has_late_state = work->round > 0 && !work->restarts_optimizer;
+    }
+    if (momentum_of(local) > 0)
+        memcpy(local->state, local->velocity, count * sizeof(float));
+    local->last_steps = work->steps;
     memset(local->mean_gradient, 0, count * sizeof(float));
     if (!work->plan.keeps_correction)
         memset(local->correction, 0, count * sizeof(float));
@@ -223,7 +245,7 @@ int local_round_train(struct local_round *local, const struct local_round_work *
         if (take_step(local, work, idx, sum) < 0)
             return NN_ENOMEM;
     }
-    const float unit = (float)unit_change(local, work);
+    const float unit = (float)change_by(local, work, 0, 1);
 
     if (isnormal(derived_factor(&work->plan, unit)))
         sum->finite = derive_mean(local, work, unit) && sum->finite;
@@ -240,7 +262,17 @@ int local_round_train(struct local_round *local, const struct local_round_work *
 void local_round_correct(struct local_round *local, const float *pooled)
 {
     const size_t count = parameter_count(local);
+    const double momentum = momentum_of(local);
+    double kept = 1, gain = 0;
 
-    for (size_t i = 0; i < count; i++)
-        local->correction[i] = pooled[i] / local->mean_factor - local->mean_gradient[i];
+    for (uint64_t idx = 0; momentum > 0 && idx < local->last_steps; idx++) {
+        kept *= momentum;
+        gain = momentum * gain + 1;
+    }
+    for (size_t i = 0; i < count; i++) {
+        const float gradient = pooled[i] / local->mean_factor;
+
+        local->correction[i] = gradient - local->mean_gradient[i];
+        local->velocity[i] = (float)kept * local->velocity[i] + (float)gain * gradient;
+    }
 }

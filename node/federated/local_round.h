@@ -3,7 +3,7 @@
 #define NODE_FEDERATED_LOCAL_ROUND_H
 
 /*
- * The optimizer steps of one site in a round.
+ * The optimizer steps of one site in a round, or in one part of it.
  *
  * DESIGN: On its own samples, a site drifts towards its own optimum, and the average of those is
  * not the optimum of the pooled data.  Each step therefore adds a *correction* to the gradient: the
@@ -18,6 +18,10 @@
  *
  * All sites take as many steps as the largest, at the same rates, so that they turn a change into a
  * gradient by the same factor.
+ *
+ * A task may have too few steps for an optimizer to warm up, so its state lasts as long as the
+ * correction.  A site's own velocity would look like drift, so each task starts with the velocity
+ * that the pooled gradients give.
  */
 
 #include <cluster/proto/federated.h>
@@ -30,7 +34,11 @@ struct local_round {
     float *state;         /* (optimizer vectors, parameters) */
     float *mean_gradient; /* of the last round's steps, without their correction */
     float *correction;
-    float mean_factor; /* by which the last round multiplied its mean gradient for the sum */
+    float *velocity;      /* with momentum: of the pooled gradients */
+    uint64_t state_steps; /* that `state` has seen */
+    bool has_late_state;  /* it was restarted after the first task of the run */
+    uint64_t last_steps;  /* of the last round */
+    float mean_factor;    /* by which the last round multiplied its mean gradient for the sum */
 };
 
 /* NN_ENOMEM.  Close it after a failure too. */
@@ -42,9 +50,10 @@ struct local_round_work {
     struct schedule_work pass; /* the batches of one pass over the samples */
     uint32_t passes;           /* whose samples and loss are counted */
     uint64_t steps;            /* at least those of the counted passes; the same at all sites */
-    uint32_t round, rounds;
+    uint64_t round, rounds;    /* these count the parts of rounds */
     uint64_t reshuffles;
     double proximal;
+    bool restarts_optimizer; /* in every task, as the releases up to 0.10.0 did */
     struct federated_plan plan;
     const atomic_bool *cancelled; /* once it is set, the remaining steps are skipped */
 };

@@ -115,6 +115,7 @@ int offers_finish(struct offers *offers, char *why, size_t cap)
     const char *dependent = offers->has_secure_min   ? "--require-secure"
                             : has_approval           ? "--approve"
                             : offers->sets_count > 0 ? "--set"
+                            : offers->record_dir     ? "--record"
                                                      : NULL;
     char problem[CONFIG_WHY_MAX];
 

@@ -38,6 +38,8 @@ struct offers {
     char answered[FEDERATED_HEX_MAX]; /* the run that was last approved at the terminal; "": none */
     char logged[FEDERATED_HEX_MAX];   /* the hash of the run that was described last */
     bool has_state_dir;               /* otherwise nothing outlives the process */
+    const char *record_dir;           /* of --record, borrowed; NULL: beside the data */
+    bool has_node_name;               /* --name was given, so it tells this site from others */
 };
 
 /* On zeroed memory: add each option, then finish.  Negative: one line in `why`. */

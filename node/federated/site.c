@@ -160,7 +160,8 @@ static int run_with_weights(struct site *site)
 {
     struct learner *learner = &site->learner;
     const uint32_t type = site->task.fed_task.type;
-    const uint64_t rounds = (uint64_t)site->task.fed_task.round + (type != TASK_TRAIN);
+    const bool has_begun_round = type != TASK_TRAIN || site->plan.part > 0;
+    const uint64_t rounds = (uint64_t)site->task.fed_task.round + has_begun_round;
     /* Calibration takes the best weights, which need not be those that a resumed run starts at. */
     int err = type == TASK_CALIBRATE ? 0 : learner_check_weights(learner, rounds);
 

@@ -9,7 +9,7 @@ from ._coordinator import Json, call, write_config
 from ._scratch import scratch_prefix
 from .errors import InputError
 
-FORMAT = 4  # CONFIG_FORMAT of cluster/config/config.h
+FORMAT = 5  # CONFIG_FORMAT of cluster/config/config.h
 _UNNUMBERED = 1
 _SECTIONS = ("model", "data", "train", "cluster")
 

@@ -44,11 +44,16 @@ def differs_by_rounding(where: str, old: object, new: object) -> bool:
 
 
 def differs_by_corrections(where: str, old: object, new: object) -> bool:
-    """Up to release 0.9.0, federated sites did not correct their gradients.  The test loss may only have fallen."""
+    """Up to release 0.9.0, federated sites did not correct their gradients.  The test loss may only have fallen.
+    Since 0.11.0, a new run has longer rounds, statistics of all rows, and with secure sums other held-out rows."""
     are_numbers = isinstance(old, float) and isinstance(new, float)
+    if are_numbers and where in ("federated.resumed.loss_sum", "federated.secure.test_loss"):
+        return math.isclose(old, new, rel_tol=0.05 if "resumed" in where else 0.15)
+    if are_numbers and re.fullmatch(r"federated\.(fedavg|fedprox|secure)\.preprocessing\.features.*", where):
+        return math.isclose(old, new, rel_tol=0.2)
     if are_numbers and re.fullmatch(r"federated\.\w+\.(test_loss|loss_sum)", where):
-        return new <= old if where.endswith("test_loss") else math.isclose(old, new, rel_tol=0.05)
-    return re.fullmatch(r"federated\.\w+\.(weights_xxh3|hashes\[\d+\])", where) is not None
+        return new <= old
+    return re.fullmatch(r"federated\.(\w+\.(weights_xxh3|hashes\[\d+\])|secure\.samples)", where) is not None
 
 
 def differences(where, old, new):

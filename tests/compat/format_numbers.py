@@ -114,6 +114,12 @@ STORES = {
         f"{PACKAGE}/finetune/result/_migration.py", "ORIGIN_FORMAT", "finetune/finished/*/gradwire.json"
     ),
     "A joiner's directory": Store(f"{PACKAGE}/_hosting/joiner/_slot.py", "_FORMAT", "run/cache/runs/*/*/slot.json"),
+    "The record of a federated site": Store(
+        "node/federated/site_record.h",
+        "SITE_RECORD_FORMAT",
+        "sites/*/gradwire/sums",
+        lambda path: int(path.read_text().split()[1]),
+    ),
     "A pool": Store(f"{PACKAGE}/_hosting/host/_pool.py", "_FORMAT", "pool/state/gradwire/pools/*/pool.json"),
     "The machines of a pool": Store(
         f"{PACKAGE}/_hosting/host/_known_machines.py", "_FORMAT", "pool_machines/state/gradwire/pools/*/machines.json"

@@ -26,7 +26,7 @@ from workspace import FIXTURES, Workspace, finish
 SOURCE = FIXTURES.parents[2]
 PR_CAPBSET_DROP, CAP_DAC_OVERRIDE = 24, 1
 HERE = "--standalone 0 --threads 1"
-NEWER = "has format 5, and this release reads up to 4"
+NEWER = "has format 6, and this release reads up to 5"
 ADDED_SINCE_0_1_0 = {
     "model": {"math": "standard"},
     "data": {
@@ -124,7 +124,7 @@ def every_value_is_stated(work):
     stored = flattened(json.loads(work.text("stopped/local/config.json")))
     del stored["cluster.kernel"]
     upgraded = flattened(work.result("plan stopped/local/config.json")["configuration"])
-    assert upgraded == stored | flattened(ADDED_SINCE_0_1_0) | {"format": 4}, upgraded
+    assert upgraded == stored | flattened(ADDED_SINCE_0_1_0) | {"format": 5}, upgraded
     assert work.result("plan ed2dce32/configs/fast.json")["configuration"]["model"]["math"] == "fast"
     # `init` wrote such files for images.
     config = json.loads(work.text("ed2dce32/configs/pixels.json"))
@@ -173,7 +173,7 @@ def run_on_bad_disks(work):
     process = work.coordinator(f"resume {run} {slowly}")
     work.wait_for_steps(process, run.name, len(json_lines(stored_log)) + 3)
     kill(process)
-    assert {json.loads(path.read_text()).get("format") for path in run.glob("ckpt-*[0-9]/state.json")} == {None, 4}
+    assert {json.loads(path.read_text()).get("format") for path in run.glob("ckpt-*[0-9]/state.json")} == {None, 5}
     work.run(f"resume {run} {HERE}")
     assert stopped.completed(work, run.name, stored_log)["outcome"] == "done"
     assert (run / "config.json").read_bytes() == before[pathlib.Path("config.json")]
@@ -191,7 +191,7 @@ def same_command_after_the_end(work):
     (work.path / "old.json").write_text(json.dumps({"format": 1} | config))
     work.run(f"train old.json {HERE} --out done")
     stored = work.path / "done/config.json"
-    stored.write_text(stored.read_text().replace('"format": 4', '"format": 1'))
+    stored.write_text(stored.read_text().replace('"format": 5', '"format": 1'))
     (work.path / "old.json").write_text(json.dumps(config))
     for out, text in (("new", "set model.input to [2]"), ("done", "done: this run finished after 3 steps")):
         error = finish(work.coordinator(f"train old.json {HERE} --out {out}"), 2)[1]
@@ -217,8 +217,8 @@ def newer_run(work):
     shutil.copytree(work.path / "new", work.path / "continued")
     config, state = work.path / "new/config.json", max(work.path.glob("continued/ckpt-*/state.json"))
     for path in (config, state):
-        assert '"format": 4' in path.read_text()
-        path.write_text(path.read_text().replace('"format": 4', '"format": 5'))
+        assert '"format": 5' in path.read_text()
+        path.write_text(path.read_text().replace('"format": 5', '"format": 6'))
     for run in ("new", "continued"):
         commands = [f"resume {run} {HERE}", f"{train} --out {run} --resume", f"{train} --out other --replay {run}"]
         commands += [f"status {run}", f"explain {run}", f"verify {run} {run}"]
@@ -247,7 +247,7 @@ def same_fit_continues(work):
     for math, options in (("fast", {"math": "fast"}), ("standard", {})):
         run = work.path / math
         expected, config = fit(run, math=math), run / "config.json"
-        older = config.read_text().replace('"format": 4', '"format": 2')
+        older = config.read_text().replace('"format": 5', '"format": 2')
         config.write_text(older.replace('"scale_jpeg": true', '"scale_jpeg": false'))
         unfinished.reseal_run(run)
         for name in ("model.safetensors", "summary.json"):
@@ -275,13 +275,13 @@ def saved_models(work):
         assert copy.predict_proba(table).tolist() == expected
     assert contents(old) == before
 
-    assert saved.read_bytes().count(b'\\"format\\": 4') == 1
-    saved.write_bytes(saved.read_bytes().replace(b'\\"format\\": 4', b'\\"format\\": 5'))
-    (old / "config.json").write_text(json.dumps(json.loads(before[pathlib.Path("config.json")]) | {"format": 5}))
+    assert saved.read_bytes().count(b'\\"format\\": 5') == 1
+    saved.write_bytes(saved.read_bytes().replace(b'\\"format\\": 5', b'\\"format\\": 6'))
+    (old / "config.json").write_text(json.dumps(json.loads(before[pathlib.Path("config.json")]) | {"format": 6}))
     for path in (saved, old):
         error = refusal(lambda path=path: gradwire.Model.load(path))
         assert NEWER in error and str(path) in error, error
-    assert NEWER in refusal(lambda: model.__setstate__(model.__getstate__() | {"format": 5}))
+    assert NEWER in refusal(lambda: model.__setstate__(model.__getstate__() | {"format": 6}))
 
 
 def open_group(work, limit=None, text="listening"):

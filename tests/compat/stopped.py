@@ -5,6 +5,7 @@ import hashlib
 import json
 import os
 import re
+import subprocess
 import sys
 
 import numpy as np
@@ -167,7 +168,10 @@ def start_federation(work, command, name_prefix=""):
     """Returns the coordinator and the sites.  Their approval is new, because a run's hash may change with a release."""
     address = free_address()
     coordinator = work.coordinator(f"{command} --listen {address} --token-file {work.private(KEY)}")
-    review = "".join(finish(start_site(work, SITES[0], address, "--doctor")))
+    for site in SITES:  # A site of an earlier release is asked for consent once.
+        review = "".join(start_site(work, site, address, "--doctor").communicate(timeout=TIMEOUT_S))
+        if consent := re.search(r".* --consent \w+", review):
+            subprocess.run(consent[0], shell=True, check=True, stdout=subprocess.DEVNULL)
     approval = re.search(r"run hash: (\w+)", review)[1]
     sites = (start_site(work, site, address, f"--name {name_prefix}{site} --approve {approval}") for site in SITES)
     return [coordinator, *sites]
@@ -191,6 +195,8 @@ def federated_sites(work, release="0.8.0"):
     stored_log = work.text("run/run.jsonl")
     for process in start_federation(work, "resume run", name_prefix="renamed-"):
         finish(process)
+    sums = re.findall(r"aggregated task=train round=(\d+)", work.text("run/events.log"))
+    assert sums.count(sums[-1]) == 1, "the rounds of a stopped run have become longer"
     return completed(work, "run", stored_log) | {
         "groups": work.text("run/groups.txt"),
         "records": [record.read_text() for record in records],
@@ -198,7 +204,7 @@ def federated_sites(work, release="0.8.0"):
 
 
 def site_sketches(work):
-    """A site declines a copy of its table that lacks one row.  Only the stored sketch can show it those rows."""
+    """A site that has sketches declines a copy of its table that lacks one row."""
     site, address = SITES[0], free_address()
     restore_site(work, site, "0.10.0")
     lines = work.text(site_table(site)).splitlines(keepends=True)
@@ -208,7 +214,7 @@ def site_sketches(work):
         start_site(work, other, address, f"--name {other} --approve any")
     node = start_site(work, site, address, f"--name {site} --approve any", "copy.csv")
     log = node.communicate(timeout=TIMEOUT_S)[1]
-    assert "only a few rows have changed" in log, log
+    assert "--consent" in log, log
     return {"exit_code": node.returncode}
 
 

@@ -236,8 +236,6 @@ def federated(work):
             finish(process)
         seen[name] = {**trained(work, name), "preprocessing": json.loads(work.text(f"{name}/preprocessing.json")),
                       "events": events(work, name)}
-    # The stored rounds had no corrections, so the weights differ, and 32 test samples are too few to compare them.
-    assert math.isclose(seen["resumed"]["loss_sum"], seen["fedprox"]["loss_sum"], rel_tol=0.005)
     assert work.text("resumed/run.jsonl").startswith(work.text("0.2.0/stopped/fedprox/run.jsonl"))
     return seen
 

@@ -104,27 +104,30 @@ def one_node_equals_local():
 
 
 def fedprox_equals_numpy():
-    """Linear regression on whole batches, with standardized inputs and targets."""
+    """Linear regression on whole batches, with standardized inputs and targets.  All rows together fit one batch."""
     send_clear_text()
     rng = np.random.default_rng(1)
-    xs = [rng.normal(50 * i, 40, (count, 3)).astype("f4") for i, count in enumerate((10, 25, 60))]
+    xs = [rng.normal(50 * i, 40, (count, 3)).astype("f4") for i, count in enumerate((10, 15, 39))]
     ys = [(x @ [1, -2, 3] + 1000).astype("f4") for x in xs]
     pooled_x, pooled_y = np.concatenate(xs).astype("f8"), np.concatenate(ys).astype("f8")
     expected, corrections, counts = np.zeros(4), np.zeros((3, 4)), [len(x) for x in xs]
+    pooled_velocity = np.zeros(4)
     for _ in range(3):
         ends, means = [], np.zeros((3, 4))
         for x, y, correction, mean in zip(xs, ys, corrections, means, strict=True):
             inputs, w = np.c_[(x - pooled_x.mean(0)) / pooled_x.std(0), np.ones(len(x))], expected.copy()
-            velocity = np.zeros(4)
+            velocity = pooled_velocity
             for _ in range(4):
                 gradient = 2 * inputs.T @ (inputs @ w - (y - pooled_y.mean()) / pooled_y.std()) / len(x)
                 gradient += correction + 3 * (w - expected)
                 velocity = 0.5 * velocity + gradient
                 w -= 0.05 * (gradient + 0.5 * velocity)
-            mean += (expected - w) / (0.05 * (1.5 + 1.75 + 1.875 + 1.9375)) - correction
+            coasted = 0.05 * (0.25 + 0.125 + 0.0625 + 0.03125) * pooled_velocity
+            mean += (expected - w - coasted) / (0.05 * (1.5 + 1.75 + 1.875 + 1.9375)) - correction
             ends.append(w)
         expected = np.average(ends, axis=0, weights=counts)
         corrections = np.average(means, axis=0, weights=counts) - means
+        pooled_velocity = 0.0625 * pooled_velocity + 1.875 * np.average(means, axis=0, weights=counts)
     with Place(train=1, test=1, epochs=3, optimizer={"name": "nesterov", "lr": 0.05, "momentum": 0.5}) as place:
         for i, (x, y) in enumerate(zip(xs, ys, strict=True)):
             np.savez(place.path / f"{i}.npz", x=x, y=y)
@@ -390,38 +393,57 @@ def refusals_of_pooled_runs():
         declines("far", "template needs two numbers like these")
 
 
-def drops_leaves_of_one():
-    """18 samples make two batches of 9, each of which would end in a leaf of one sample."""
+def avoids_leaves_of_one():
+    """18 samples make two batches of 9, each of which would end in a leaf of one sample.  No site drops any."""
     with Place(train=1, test=1, epochs=1, batch=16, leaf=8) as place:
         configure(place, {"input": [1], "layers": ["batch_norm", {"dense": 2}], "loss": "cross_entropy"})
-        for count in (18, 20):
-            np.savez(place.path / f"{count}.npz", x=np.arange(count, dtype="f4")[:, None], y=np.arange(count) % 2)
-        for out, count, words, used in (("dropped", 18, (), 16), ("whole", 20, (), 20),
-                                        ("kept", 18, ("--set", "train.drop_last=false"), 18)):
-            federate(place, out, [f"{count}.npz"], *words)
-            check(place.steps(out)[0]["samples"] == used, f"{out}: {place.steps(out)}")
-        check("drop_last" not in (place.path / "dropped/config.json").read_text(), "a resumed run would keep them")
-        finish(place.coordinator("train", "run.json", "--out", "dropped", "--nodes", 1, "--resume"))
+        np.savez(place.path / "site.npz", x=np.arange(18, dtype="f4")[:, None], y=np.arange(18) % 2)
+        for out, setting in (("open", "train.leaf=8"), ("dropping", "train.drop_last=true"), ("less", "train.leaf=7")):
+            federate(place, out, ["site.npz"], "--set", setting)
+            check(place.steps(out)[0]["samples"] == 18, f"{out}: {place.steps(out)}")
+        check(place.hash("open") == place.hash("dropping") == place.hash("less"), "the site kept leaves of 8")
+        finish(place.coordinator("train", "run.json", "--out", "open", "--nodes", 1, "--resume"))
 
 
-def changed_before_the_upgrade():
-    """Release 0.9.0 recorded a site's group, but no sketch of its rows."""
+def records_of_a_site():
+    """Images, test files, and a record that is kept elsewhere, damaged or newer."""
+    rng = np.random.default_rng(7)
     with Place(train=1, test=1, epochs=1) as place:
-        configure(place, federated={"aggregation": "secure"})
+        for site in ("a", "b", "test"):
+            for k in range(10):
+                write_png(place.path / site / "xy"[k % 2] / f"{k}.png", rng.integers(256, size=(4, 4), dtype="u1"))
+        configure(place, linear([1, 4, 4], 2), federated={"aggregation": "secure", "classes": ["x", "y"]})
         place.config["cluster"] = {"min_nodes": 2}
         place.write()
-        offers = [f"{shard} --require-secure 2" for shard in shards(place, 2)]
-        for out in ("first", "unchanged"):
-            federate(place, out, offers)
-            for record in place.path.glob("state/gradwire/rows-*"):
-                record.unlink()
-        (place.path / "s0-labels.gz").touch()
+        (place.path / "kept").mkdir()
+        offers = ["a --require-secure 2 --record kept", "b --require-secure 2"]
+        federate(place, "first", offers)
+        record = place.path / "kept/.gradwire-sums"
+        check(record.exists() and not (place.path / "a/.gradwire-sums").exists(), "--record was ignored")
+        (place.path / "a/x/0.png").rename(place.path / "a/x/renamed.png")
+        federate(place, "smaller", offers, "--set", "model.input=[1,2,2]")
+
+        (place.path / "state/gradwire/sums").unlink()
         run, port = listen(place, "changed", 2)
-        error = finish(join(place, port, offers[:1])[0], 3)[1]
-        one_line(error, "modified after an earlier release")
-        subprocess.run(re.search("take part again after: (.*)", error)[1], shell=True, check=True)
-        for process in (*join(place, port, offers), run):
-            finish(process)
+
+        def declines(offer, message):
+            error = finish(join(place, port, [offer])[0], 3)[1]
+            check(re.search(message, error), error)
+
+        declines(f"{offers[0]} --offer-test test", "--record .*/kept --consent")
+        (place.path / "a/x/2.png").rename(place.path / "a/y/2.png")
+        declines(offers[0], "--record .*/kept --consent")
+        declines(offers[0].replace("kept", "none"), "none: No such file")
+        text = record.read_text()
+        for content, message in ((text[:-1], "damaged"), (text.replace("format 1", "format 2"), "newer release")):
+            record.write_text(content)
+            declines(offers[0], message)
+            one_line(finish(place.node(port, "--record", "kept", "--consent", 32 * "0"), 2)[1], "command of its own")
+            consent = subprocess.run([NODE, "--record", record.parent, "--consent", 32 * "0"], capture_output=True)
+            check(consent.returncode == 3 and record.read_text() == content, "the record was changed")
+        run.kill()
+        run, port = listen(place, "single", 2, "--set", "train.batch=1", "--set", "train.leaf=1")
+        declines(offers[1], "train.batch is 1")
 
 
 def write_png(path, pixels):
@@ -652,12 +674,10 @@ def fixed_groups():
                 finish(node)
 
         starve("train", "run.json", "--out", "again")
-        records = sorted((place.path / "state/gradwire").glob("group-*"))
-        check(len(records) == 4, str(records))
-        for record in records:
-            record.unlink()
+        for record in ("state/gradwire/sums", ".gradwire-sums"):
+            (place.path / record).unlink()
         starve("resume", "run")
-        check(sums(place, "run") == {("4", "336")}, str(sums(place, "run")))
+        check(sums(place, "run") == {("4", "320")}, str(sums(place, "run")))
         (place.path / "run/groups.txt").write_text("site0 site1\nsite1\n")
         one_line(finish(place.coordinator("resume", "run", "--listen", f"127.0.0.1:{port}"), 2)[1],
                  "groups.txt: unreadable or damaged")
@@ -666,9 +686,11 @@ def fixed_groups():
         for process in (run, *join(place, port, offers[:3])):
             finish(process)
         run, port = listen(place, "four", 4, "--set", "train.epochs=1")
-        nodes = join(place, port, offers)
+        nodes = join(place, port, offers[:3])
+        place.node(port, "--name", "site3", "--approve", "any", "--offer", *offers[3].split(),
+                   env=os.environ | {"XDG_STATE_HOME": str(place.path / "fourth")})
         check("a new group has 1 of 3 sites" in finish(run)[1], "the fourth site is left out silently")
-        check(sums(place, "four") == sums(place, "three") == {("3", "216")}, place.events("four"))
+        check(sums(place, "four") == sums(place, "three") == {("3", "210")}, place.events("four"))
 
 
 def a_group_outlives_the_other():
@@ -878,4 +900,4 @@ if __name__ == "__main__":
                                            approval_of_frozen_layers, private_by_default, asks_at_a_terminal,
                                            resumes_with_groups_of_one, unchecked_tables, log_targets, deep_images,
                                            calibrates_after_the_last_round, refusals_of_pooled_runs,
-                                           drops_leaves_of_one, changed_before_the_upgrade, small_clip)})
+                                           avoids_leaves_of_one, records_of_a_site, small_clip)})

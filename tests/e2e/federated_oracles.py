@@ -7,9 +7,8 @@ drift      It also predicts as well if the sites have different classes or units
 unequal    A small site with very large targets does not make it diverge.
 norms      With batch_norm, such sites decline.  They can use layer_norm, and sites that are alike can use either.
 columns    They also decline if only one of many columns differs, or if they join late.
-sums       No two sums that a site enters differ by one site or by a few rows.
-converted  Nor do they if values were converted meanwhile.
-copies     Copies of a row do not count as further rows.
+resumed    The same holds in a resumed run.
+sums       The same rows enter any run and give the same statistics. Other rows need the owner's consent.
 """
 
 import csv
@@ -17,13 +16,13 @@ import json
 import os
 import re
 import struct
+import subprocess
 import sys
 
 import numpy as np
-from gradwire import ENDLESS, Place, check, finish, listen, steps_done, wait_for, wait_until
+from gradwire import ENDLESS, Place, check, finish, listen, steps_done, wait_for
 
 SITES = 3
-ROWS_APART = 20  # by which two sums must differ
 COLUMNS = {
     "plain": lambda z, rng: 2 * z,
     "large": lambda z, rng: 50000 + 15000 * z,
@@ -48,11 +47,11 @@ def write_table(path, header, rows, separator=","):
         csv.writer(file, delimiter=separator).writerows([header, *rows])
 
 
-def start_site(place, port, idx, offer, name=None):
+def start_site(place, port, idx, offer, name=None, state="state"):
     """Each site has a state directory of its own, but for the secret behind the run's key."""
-    state = {"XDG_STATE_HOME": str(place.path / f"state{idx}")}
+    variables = {"XDG_STATE_HOME": str(place.path / f"{state}{idx}")}
     words = ("--name", name or f"site{idx}", "--approve", "any", "--offer", offer)
-    return place.node(port, *words, env=os.environ | state)
+    return place.node(port, *words, env=os.environ | variables)
 
 
 def share_key(place):
@@ -173,7 +172,7 @@ def pooled_case(seed):
         place.config = {"model": model, "data": data[0], "train": train}
         place.write()
         place.train("pooled", "--standalone", 0, "--threads", 1)
-        train |= {"strategy": "federated", "checkpoint_every": 0, "epochs": SITES * train["epochs"]}  # as many steps
+        train |= {"strategy": "federated", "checkpoint_every": 0}
         place.config |= {"data": data[1], "train": train}
         place.write()
         run, port = listen(place, "sites", SITES)
@@ -233,8 +232,8 @@ def balanced_accuracy(place, run, truth):
     return np.mean([np.mean(predicted[truth == label] == label) for label in np.unique(truth)])
 
 
-def train_pooled(place, layers, optimizer, sizes, epochs):
-    """Leaves the configuration of the federated run that takes as many steps."""
+def train_pooled(place, layers, optimizer, epochs):
+    """Leaves the same configuration for a federated run."""
     inputs = np.load(place.path / "all.npz")["x"].shape[1]
     model = {"input": [inputs], "layers": [{"dense": 32}, *layers, {"dense": 3}], "loss": "cross_entropy"}
     train = {"epochs": epochs, "batch": 32, "optimizer": optimizer}
@@ -243,7 +242,7 @@ def train_pooled(place, layers, optimizer, sizes, epochs):
     place.write()
     place.train("pooled", "--standalone", 0, "--threads", 1)
     del data["train"]
-    train |= {"strategy": "federated", "checkpoint_every": 0, "epochs": round(epochs * sum(sizes) / max(sizes))}
+    train |= {"strategy": "federated", "checkpoint_every": 0}
     place.write()
 
 
@@ -258,10 +257,10 @@ def federate(place, count, *words):
     return port
 
 
-def compare_accuracies(place, truth):
+def compare_accuracies(place, truth, tolerance=0.02):
     pooled, federated = (balanced_accuracy(place, run, truth) for run in ("pooled", "sites"))
     print(f"balanced accuracy {federated:.3f}, pooled {pooled:.3f}", flush=True)
-    check(federated > pooled - 0.03, "the federated run has lost accuracy")
+    check(federated > pooled - tolerance, "the federated run has lost accuracy")
 
 
 def repeat_last_round(place, port, count):
@@ -284,12 +283,12 @@ def drift_case(seed):
     with Place(train=1, test=1) as place:
         share_key(place)
         truth = write_sites(place, rng, draw, sizes)
-        train_pooled(place, ["relu"], optimizer, sizes, 30 if draw is other_units else 15)
+        train_pooled(place, ["relu"], optimizer, 30 if draw is other_units else 15)
         before_last = place.config["train"]["epochs"] - 1
         port = federate(place, len(sizes), "--set", f"train.checkpoint_every={before_last}")
         compare_accuracies(place, truth)
         repeat_last_round(place, port, len(sizes))
-        compare_accuracies(place, truth)
+        compare_accuracies(place, truth, 0.03)
 
 
 def unequal_case(seed):
@@ -313,7 +312,7 @@ def unequal_case(seed):
         place.write()
         place.train("pooled", "--standalone", 0, "--threads", 1)
         place.config["data"]["train"]["table"] = "template.csv"
-        place.config["train"] = {"strategy": "federated", "epochs": 18, "checkpoint_every": 0}
+        place.config["train"] = {"strategy": "federated", "epochs": 15, "checkpoint_every": 0}
         place.write()
         run, port = listen(place, "sites", SITES)
         for process in (*(start_site(place, port, i, f"{i}.csv") for i in range(SITES)), run):
@@ -331,7 +330,7 @@ def norms_case(seed):
     with Place(train=1, test=1) as place:
         share_key(place)
         truth = write_sites(place, rng, draw, sizes)
-        train_pooled(place, ["batch_norm" if draw is same_everywhere else "layer_norm", "relu"], optimizer, sizes, 15)
+        train_pooled(place, ["batch_norm" if draw is same_everywhere else "layer_norm", "relu"], optimizer, 15)
         federate(place, SITES)
         compare_accuracies(place, truth)
         if draw is not same_everywhere:
@@ -356,7 +355,7 @@ def columns_case(seed):
     with Place(train=1, test=1) as place:
         share_key(place)
         write_sites(place, rng, draw, sizes)
-        train_pooled(place, ["batch_norm", "relu"], {"name": "adam", "lr": 0.01}, sizes, 10)
+        train_pooled(place, ["batch_norm", "relu"], {"name": "adam", "lr": 0.01}, 10)
         run, port = listen(place, "sites", SITES, *("--set", f"train.epochs={ENDLESS}") * is_late)
         start_sites(place, port, SITES)
         if is_late:
@@ -366,6 +365,27 @@ def columns_case(seed):
         wait_for(run, "differ too much .* for batch_norm")
         has_trained = "aggregated task=train" in place.events("sites")
         check(noise_columns != 16 or not has_trained, "the first check has missed the column")
+
+
+def resumed_case(seed):
+    rng = np.random.default_rng(seed)
+    with Place(train=1, test=1) as place:
+        share_key(place)
+        write_sites(place, rng, lambda rng, site, count: skewed_labels(rng, site // SITES, count), [100] * 2 * SITES)
+        model = {"input": [4], "layers": [{"dense": 8}, "batch_norm", "relu", {"dense": 3}], "loss": "cross_entropy"}
+        place.config = {"model": model, "data": {}, "train": {"strategy": "federated", "epochs": ENDLESS}}
+        place.write()
+        run, port = listen(place, "sites", SITES)
+        sites = start_sites(place, port, SITES)
+        steps_done(place, "sites", 1)
+        run.terminate()
+        finish(run, 4)
+        for site in sites:
+            finish(site)
+        run = place.coordinator("resume", "sites", "--listen", f"127.0.0.1:{port}", "--nodes", 2 * SITES)
+        wait_for(run, f"0/{2 * SITES} nodes joined")
+        start_sites(place, port, 2 * SITES)
+        wait_for(run, "differ too much .* for batch_norm")
 
 
 # ---------- sums that differ by little ----------
@@ -402,34 +422,25 @@ def save_anew(place, rng, name, rows):
     return name
 
 
-def rows_apart(a, b):
-    """Distinct rows count. Sets that differ only in their copies are still not the same."""
-    return len(set(a) ^ set(b)) or int(sorted(a) != sorted(b))
-
-
-def try_run(place, out, offers, *words):
-    """Returns whether the first site took part."""
+def take_part(place, out, offers, *words, **site):
     run, port = listen(place, out, SITES, *words)
-    first, *others = (start_site(place, port, i, offer) for i, offer in enumerate(offers))
-    wait_until(lambda: first.poll() is not None, "the end of the first site")
-    if first.returncode != 0:
-        check(re.search("few rows have changed.*take part again", finish(first, 3)[1]), first.log.read_text())
-        wait_for(run, "refused node=site0 .*take part again")
-        check("aggregated" not in place.events(out), place.events(out))
-    for process in (run, *others):
-        if first.returncode == 0:
-            finish(process)
-        else:
-            process.kill()
-    return first.returncode == 0
+    for process in (*(start_site(place, port, i, offer, **site) for i, offer in enumerate(offers)), run):
+        finish(process)
+    return json.loads((place.path / out / "preprocessing.json").read_text())["features"]
+
+
+def consent_command(place, port, offer, **site):
+    log = finish(start_site(place, port, 0, offer, **site), 3)[1]
+    check("coordinator could work out" in log, log)
+    return re.search(r".*gradwire-node .*--consent \w+", log)[0]
 
 
 def check_regrouping(place, rng, tables):
-    """All sites come back with other files and names, whole or halved.  They still admit no fourth site."""
-    share = rng.choice([1, 2])
-    offers = [save_anew(place, rng, f"moved{i}.csv", rows[::share]) for i, rows in enumerate(tables)]
-    offers.append(save_anew(place, rng, "fourth.csv", patients(rng, 100)))
+    """All sites come back with other files and names.  They still admit no fourth site."""
+    (place.path / "last").mkdir()
+    offers = [save_anew(place, rng, f"last/{i}.csv", rows) for i, rows in enumerate([*tables, patients(rng, 100)])]
     run, port = listen(place, "four", SITES + 1)
+    subprocess.run(consent_command(place, port, offers[0], name="renamed0"), shell=True, check=True)
     sites = [start_site(place, port, i, offer, f"renamed{i}") for i, offer in enumerate(offers)]
     for process in (*sites, run):
         finish(process)
@@ -448,101 +459,42 @@ def configure_patients(place):
     place.write()
 
 
-def copies_case(seed):
-    rng = np.random.default_rng(seed)
-    rows, repeated, new = patients(rng, 300), patients(rng, 1), patients(rng, 1)
-    summed = rows + 40 * repeated
-    with Place(train=1, test=1) as place:
-        configure_patients(place)
-        offers = [save_anew(place, rng, f"{i}.csv", patients(rng, 300) if i else summed) for i in range(SITES)]
-        check(try_run(place, "first", offers), "the first run was declined")
-        for name, table, words, is_safe in (
-            ("added", summed + 40 * new, (), False),
-            ("removed", rows, (), False),
-            ("multiplied", summed + 40 * rows[:1], (), False),
-            ("doubled", 2 * summed + new, (), False),
-            ("added_in_other_columns", summed + 400 * new, OTHER_COLUMNS, False),
-            ("same_in_other_columns", summed, OTHER_COLUMNS, True),
-            ("many", summed + 2 * patients(rng, 45), (), True),
-        ):
-            offers[0] = save_anew(place, rng, f"{name}.csv", table)
-            check(try_run(place, name, offers, *words) == is_safe, f"{name}: the site's decision is wrong")
-        run, port = listen(place, "tiny", SITES)
-        site = start_site(place, port, SITES, save_anew(place, rng, "tiny.csv", 40 * patients(rng, 7)))
-        check("fewer than 8 distinct training samples" in finish(site, 3)[1], site.log.read_text())
-        run.kill()
-
-
 def sums_case(seed):
     rng = np.random.default_rng(seed)
     tables = [patients(rng, int(rng.integers(300, 400))) for _ in range(SITES)]
     with Place(train=1, test=1) as place:
         configure_patients(place)
         offers = [save_anew(place, rng, f"{i}.csv", rows) for i, rows in enumerate(tables)]
-        check(try_run(place, "first", offers), "the first run was declined")
-        summed = [tables[0]]
-        for step, count in enumerate(rng.permutation([0, 1, rng.integers(2, 10), 45])):
-            rows = changed(rng, summed[rng.integers(len(summed))], count)
-            offers[0] = save_anew(place, rng, rng.choice(["0.csv", f"export{step}.csv"]), rows)
-            gaps = [rows_apart(rows, earlier) for earlier in summed]
-            words = OTHER_COLUMNS if count < 2 and rng.random() < 0.5 else ()
-            print(f"seed {seed}: {offers[0]} differs by {gaps} rows {' '.join(words)}", flush=True)
-            took_part = try_run(place, f"run{step}", offers, *words)
-            if any(0 < gap < ROWS_APART for gap in gaps):
-                check(not took_part, "the site entered a sum that reveals a few rows")
-            elif all(gap == 0 or gap >= 2 * ROWS_APART for gap in gaps):
-                check(took_part, "the site declined without need")
-            summed += [rows] * took_part
-        check_regrouping(place, rng, [summed[0], *tables[1:]])
-        sizes = {record.stat().st_size for record in place.path.glob("state[12]/gradwire/rows-*")}
-        check(sizes and all(size % 3824 == 0 for size in sizes), f"a sketch depends on the number of rows: {sizes}")
+        first = take_part(place, "first", offers, "--set", "data.validation=0.2")
+        exports = [save_anew(place, rng, f"export{i}.csv", rows) for i, rows in enumerate(tables)]
+        settings = ("--set", f"data.validation={rng.uniform(0.01, 0.5)}", "--set", f"train.seed={seed + 2}")
+        again = take_part(place, "again", exports, *settings, *OTHER_COLUMNS, state="container")
+        check(again[:2] == first[:2], f"the statistics of the same rows differ: {again}, not {first}")
 
-
-def converted_case(seed):
-    rng = np.random.default_rng(seed)
-    levels = [(10,) * 6, (25, 4, 2, 20), (1000,) * 4, (1000, 2, 2), (1000, 60, 2, 2, 3)][seed % 5]
-
-    def draw(count):
-        return np.column_stack([rng.integers(0, level, count) for level in (*levels, 2)]).astype("f4")
-
-    def convert(rows, kind):
-        rows = rows.copy()
-        if kind == "all":
-            rows[:, :-1] /= 100
-        else:
-            rows[: len(rows) // (2 if kind == "in some rows" else 1), 0] += 0.5 if kind == "shifted" else 2000
-        return rows
-
-    def save(name, rows):
-        np.savez(place.path / f"{name}.npz", x=rows[:, :-1], y=rows[:, -1].astype("u1"))
-        return f"{name}.npz"
-
-    rows = draw(300)
-    with Place(train=1, test=1) as place:
-        share_key(place)
-        model = {"input": [len(levels)], "layers": [{"dense": 2}], "loss": "cross_entropy"}
-        place.config = {"model": model, "data": {"standardize": True}, "train": {"strategy": "federated", "epochs": 1}}
-        place.write()
-        offers = [save(i, draw(300) if i else rows) for i in range(SITES)]
-        check(try_run(place, "first", offers), "the first run was declined")
-        for step, kind in enumerate(("all", "shifted", "in some rows")):
-            added, removed = ((1, 0), (0, 1), (int(rng.integers(2, 20)), 0), (3, 1))[rng.integers(4)]
-            print(f"seed {seed}: {levels}, converted {kind}, {added} added, {removed} removed", flush=True)
-            offers[0] = save(rng.choice(["0", "export"]), convert(np.vstack([rows[removed:], draw(added)]), kind))
-            check(not try_run(place, f"run{step}", offers), "the site entered a sum that reveals a few rows")
-        offers[0] = save(0, convert(np.vstack([rows[1:], draw(1)]), "all"))
-        check(not try_run(place, "swapped", offers), "the site entered a sum that reveals two rows")
-        safe = {"grown": convert(np.vstack([rows, draw(90)]), "all")}
-        if levels[1] > 2:  # the first column is not the only one with many values
-            safe |= {"replaced": np.vstack([rows[60:], draw(61)])} if seed % 2 else {"same": convert(rows, "shifted")}
-        for name, table in safe.items():
-            offers[0] = save(0, table)
-            check(try_run(place, name, offers), f"{name}: declined without need")
+        run, port = listen(place, "changed", SITES)
+        (place.path / "moved").mkdir()
+        for offer, count, site in (
+            ("moved/0.csv", 45, {"name": "renamed"}),
+            ("april.csv", 1, {"state": "second"}),
+            ("0.csv", 1, {"state": "third", "name": "renamed"}),
+        ):
+            rows = changed(rng, tables[0], count)
+            command = consent_command(place, port, save_anew(place, rng, offer, rows), **site)
+        wait_for(run, "refused node=site0 .*consent")
+        check("--consent" not in place.events("changed"), "the coordinator has the hash of the rows")
+        subprocess.run(command, shell=True, check=True)
+        consent_command(place, port, save_anew(place, rng, "0.csv", rows + patients(rng, 1)))
+        tiny = start_site(place, port, SITES, save_anew(place, rng, "tiny.csv", 40 * patients(rng, 7)))
+        check("fewer than 8 distinct training samples" in finish(tiny, 3)[1], tiny.log.read_text())
+        save_anew(place, rng, "0.csv", rows)
+        for process in (*(start_site(place, port, i, offer) for i, offer in enumerate(offers)), run):
+            finish(process)
+        check_regrouping(place, rng, [rows[::2], *tables[1:]])
 
 
 if __name__ == "__main__":
     first_seed, seeds = map(int, sys.argv[2:])
-    cases = {"pooled": pooled_case, "sums": sums_case, "converted": converted_case, "copies": copies_case}
+    cases = {"pooled": pooled_case, "sums": sums_case, "resumed": resumed_case}
     cases |= {"drift": drift_case, "norms": norms_case, "columns": columns_case, "unequal": unequal_case}
     for number in range(first_seed, first_seed + seeds):
         cases[sys.argv[1]](number)

@@ -24,6 +24,18 @@ static float mean_factor(const struct federation_config *config, const struct si
     return (float)(site->steps * study_lr) / 256 * of_clip;
 }
 
+static void limit_step(float grad[STUDY_PARAMETERS])
+{
+    double squares = 0;
+
+    for (size_t i = 0; i < STUDY_PARAMETERS; i++)
+        squares += (double)grad[i] * (double)grad[i];
+    const double length = study_lr * sqrt(squares) / STUDY_BATCH;
+
+    for (size_t i = 0; length > 1 && i < STUDY_PARAMETERS; i++)
+        grad[i] *= (float)(1 / length);
+}
+
 /* `values` gets the change of the weights, and then the scaled mean gradient.  That depends only on
  * what the sum gets of the change, and on the correction. */
 static void train_site(const struct federation_config *config, const struct site_round *site,
@@ -52,6 +64,8 @@ static void train_site(const struct federation_config *config, const struct site
                     &result);
         for (size_t i = 0; i < STUDY_PARAMETERS; i++)
             grad[i] += STUDY_BATCH * site->correction[i] + pull * (weights[i] - site->start[i]);
+        if (passes > config->settings.local_epochs)
+            limit_step(grad);
         nn_optim_apply(&(struct nn_optim){.lr = study_lr}, config->run.model, 1, STUDY_BATCH,
                        weights, grad, unused);
     }
@@ -102,7 +116,10 @@ void oracle_train(struct oracle_state *state, struct oracle_sites *sites,
                   const struct federation_config *config, struct oracle_round round)
 {
     static const float none[STUDY_PARAMETERS];
-    struct site_round work = {.attempt = round.round + round.reshuffles * STUDY_ROUNDS,
+    const uint32_t batches = (round.plan.samples_max + STUDY_BATCH - 1) / STUDY_BATCH;
+    const uint32_t attempted = round.round + round.reshuffles * STUDY_ROUNDS;
+    struct site_round work = {.attempt = attempted * round.plan.parts + round.plan.part,
+                              .steps = batches * config->settings.local_epochs,
                               .start = state->weights};
     struct nn_dataset *data[STUDY_SITES];
     uint64_t weights[STUDY_SITES];
@@ -112,8 +129,6 @@ void oracle_train(struct oracle_state *state, struct oracle_sites *sites,
     for (uint32_t site = 0; site < STUDY_SITES; site++) {
         data[site] = study_samples(site, config->schema);
         weights[site] = nn_dataset_count(data[site]) * config->settings.local_epochs;
-        if (round.chosen >> site & 1 && weights[site] / STUDY_BATCH > work.steps)
-            work.steps = (uint32_t)(weights[site] / STUDY_BATCH);
     }
     for (uint32_t site = 0; site < STUDY_SITES; site++) {
         work.data = data[site];

@@ -20,6 +20,7 @@ struct oracle_round {
     uint32_t round, reshuffles;
     uint32_t chosen, answered, corrected; /* a bit for each site */
     bool is_probe;
+    struct federated_plan plan; /* only its samples and parts count */
 };
 
 void oracle_train(struct oracle_state *state, struct oracle_sites *sites,

@@ -39,7 +39,7 @@ static struct world {
     struct machine machines[MACHINES];
     struct federation_config config;
     struct federation *fed;
-    struct oracle_state expected, saved;
+    struct oracle_state expected, finished, saved; /* after the last part, and round */
     struct oracle_sites sites;
     enum { FORGETS_NOTHING, SITES_FORGET, HUB_FORGETS, MEMORIES } memory; /* of the groups */
     char groups[4 * STUDY_SITES];                                         /* groups.txt */
@@ -187,13 +187,27 @@ static void check_corrections(const struct federation *fed, struct oracle_round 
     seen.corrected += round.corrected != 0;
 }
 
+static void check_parts(const struct federation *fed)
+{
+    const struct federated_plan *plan = &fed->plan;
+    uint32_t pooled = 0;
+
+    for (uint32_t site = 0; site < world.config.run.lifecycle.nodes; site++)
+        pooled += STUDY_BATCH * (1 + site % 3);
+    if (world.config.settings.has_old_rules)
+        require(plan->parts == 1, "a round of an old run has several parts");
+    else if (!world.has_faults)
+        require(plan->samples_max == pooled / plan->parts, "a round is not an epoch");
+}
+
 static void check_round(const struct federation *fed)
 {
     const struct aggregation *aggregation = &fed->aggregation;
     const struct lifecycle_config *life = &world.config.run.lifecycle;
     struct oracle_round round = {.round = (uint32_t)fed->life.step,
                                  .reshuffles = world.reshuffles,
-                                 .is_probe = fed->is_probe};
+                                 .is_probe = fed->is_probe,
+                                 .plan = fed->plan};
 
     for (uint32_t i = 0; i < aggregation->config.params.client_count; i++) {
         for (uint32_t site = 0; site < STUDY_SITES; site++) {
@@ -214,12 +228,15 @@ static void check_round(const struct federation *fed)
                 count == (uint32_t)fmax(life->min_nodes, ceil(world.config.fraction * life->nodes)),
             "the wrong share of the nodes");
     check_corrections(fed, round);
+    check_parts(fed);
     require(!(world.summed_shuffles >> round.reshuffles & 1), "two sums hold the same batches");
     world.summed_shuffles = round.is_probe ? 1u << round.reshuffles : 0;
     oracle_train(&world.expected, &world.sites, &world.config, round);
     require(nn_hash64(fed->weights, sizeof world.expected.weights) ==
                 nn_hash64(world.expected.weights, sizeof world.expected.weights),
             "the weights differ from the oracle's");
+    if (!round.is_probe && round.plan.part + 1 == round.plan.parts)
+        world.finished = world.expected;
 }
 
 static void run(void *state, void *job)
@@ -274,7 +291,7 @@ static void save(void *context, struct save *job)
     memcpy(world.saved.weights, job->weights, sizeof world.saved.weights);
     memcpy(world.saved.momentum, job->optimizer, sizeof world.saved.momentum);
     require(nn_hash64(&world.saved, sizeof world.saved) ==
-                nn_hash64(&world.expected, sizeof world.expected),
+                nn_hash64(&world.finished, sizeof world.finished),
             "a wrong checkpoint");
     world.config.run.step = job->step;
     world.config.has_statistics = true;
@@ -310,7 +327,7 @@ static void start(uint32_t idx)
             life->nodes = life->min_nodes;
         federation_free(world.fed);
         life->members.run_id++;
-        world.expected = world.saved;
+        world.expected = world.finished = world.saved;
         world.summed_shuffles = 0;
         for (uint32_t i = 0; i < STUDY_SITES; i++)
             world.machines[i].task_id = 0;
@@ -424,6 +441,7 @@ static void draw_plan(void)
     config->run.lifecycle.min_nodes = draw(2) ? 1u + is_secure : 2 + draw(nodes - 1);
     config->settings.threshold = is_secure ? config->run.lifecycle.min_nodes : 0;
     config->settings.local_epochs = 1 + draw(2);
+    config->settings.has_old_rules = world.seed % 2 == 0;
     config->settings.proximal = 0.5 * draw(2);
     config->fraction = draw(2) ? 1 : is_secure && draw(2) ? 0.75 : 0.5;
     config->eval_every = 1 + draw(3);

@@ -96,7 +96,7 @@ static void assign(enum federated_task task, const char *labels, const char *gro
     uint8_t numbers[SECAGG_CLIENTS_MAX], body[64];
     const struct federated_cohort cohort = {
         (uint32_t)strlen(labels), numbers, {group, strlen(group)}};
-    const struct federated_plan plan = {.samples_max = STUDY_BATCH, .clip = 1};
+    const struct federated_plan plan = {.samples_max = STUDY_BATCH, .parts = 1, .clip = 1};
     const size_t plan_len = task == TASK_TRAIN ? FEDERATED_PLAN_LEN : 0;
 
     for (uint32_t i = 0; i < cohort.count; i++)

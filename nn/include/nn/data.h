@@ -385,7 +385,8 @@ int nn_data_finish(struct nn_data *data, const struct nn_schema *schema,
                    struct nn_error *error);
 
 /* Between the halves: the count, sum and sum of squares behind each of the schema's statistics.
- * Add up those of all sites and fit the schema to the totals. */
+ * Add up those of all sites and fit the schema to the totals.  Like the histograms, they include
+ * the held-out samples, so that they do not differ between two splits. */
 size_t nn_schema_sum_count(const struct nn_schema *schema);
 int nn_data_sums(struct nn_data *data, const struct nn_schema *schema, double *sums);
 void nn_schema_fit_sums(struct nn_schema *schema, const double *sums);

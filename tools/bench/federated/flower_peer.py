@@ -2,6 +2,7 @@
 """flower_peer.py CONFIG SHARDS: train a federated configuration with Flower and PyTorch.
 
 CONFIG is JSON text. Prints the seconds of each round, the test accuracy and the versions.
+A round has Gradwire's parts and steps, and each part is a round of Flower.
 Flower's own runtimes poll for messages, which would dominate a round, so pipes carry them instead.
 """
 import json
@@ -45,6 +46,7 @@ class Site(client.NumPyClient):
         self.settings = config["train"]
         self.optimizer = torch.optim.SGD(self.model.parameters(), fused=True)
         self.step = 0
+        self.parts, self.samples = 1, len(self.labels)  # of a round, and of each part
 
     def load(self, weights: Arrays) -> None:
         for own, given in zip(weights_of(self.model), weights, strict=True):
@@ -52,9 +54,10 @@ class Site(client.NumPyClient):
 
     def fit(self, weights: Arrays, _: object) -> tuple[Arrays, int, dict[str, float]]:
         self.load(weights)
-        batches = torch.randperm(len(self.labels)).split(self.settings["batch"])
+        passes = [torch.randperm(len(self.labels)) for _ in range(0, self.samples, len(self.labels))]
+        batches = torch.cat(passes)[:self.samples].split(self.settings["batch"])
         for ids in batches:
-            progress = self.step / (len(batches) * self.settings["epochs"])
+            progress = self.step / (len(batches) * self.parts * self.settings["epochs"])
             self.optimizer.param_groups[0]["lr"] = self.settings["optimizer"]["lr"] * (1 - progress)
             self.optimizer.zero_grad()
             torch.nn.functional.cross_entropy(self.model(self.images.index_select(0, ids)), self.labels[ids]).backward()
@@ -100,20 +103,24 @@ def main(config: dict[str, Any], shards: Path) -> None:
     torch_train.configure()
     torch.manual_seed(train["seed"])
     sites = [Site(config, path) for path in sorted(shards.glob("*/train.npz"))]
+    sizes = [len(site.labels) for site in sites]
+    parts = sum(sizes) // max(sizes)
+    for site in sites:
+        site.parts, site.samples = parts, sum(sizes) // parts
     secure = train["federated"]["aggregation"] == "secure"
     strategy = server.strategy.FedAvgM(
         fraction_evaluate=0, accept_failures=False, server_momentum=train["outer"]["momentum"],
         initial_parameters=common.ndarrays_to_parameters(weights_of(sites[0].model)),
         evaluate_fn=lambda *_: ends.append(time.perf_counter()))
     secagg = server.workflow.SecAggPlusWorkflow(len(sites), config["cluster"]["min_nodes"],
-                                                max_weight=max(len(site.labels) for site in sites))
-    context = server.LegacyContext(new_context(1), server.ServerConfig(train["epochs"]), strategy)
+                                                max_weight=max(sizes))
+    context = server.LegacyContext(new_context(1), server.ServerConfig(train["epochs"] * parts), strategy)
     server.workflow.DefaultWorkflow(secagg if secure else None)(PipeGrid(sites, secure), context)
 
     weights = common.parameters_to_ndarrays(strategy.initial_parameters)  # FedAvgM keeps the newest there
     tests = [Site(config, path) for path in shards.glob("*/test.npz")]
     accuracy = sum(test.count_correct(weights) for test in tests) / sum(len(test.labels) for test in tests)
-    print(json.dumps({"seconds": numpy.diff(ends).tolist(), "accuracy": accuracy,
+    print(json.dumps({"seconds": numpy.diff(ends[::parts]).tolist(), "accuracy": accuracy,
                       "versions": {"Flower": flwr.__version__, "PyTorch": torch.__version__}}))
 
 

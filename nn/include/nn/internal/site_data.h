@@ -5,6 +5,25 @@
 /* More of what happens between nn_data_read and nn_data_finish.  This header is not installed. */
 #include "../data.h"
 
+/* Identifies the rows that a file gives a run. */
+struct nn_site_identity {
+    /* The caller sets this, and zeroes the rest.  The rows then fall into blocks by their content
+     * alone, and the split holds out the first few, or none if there are too few rows.  The
+     * training rows of any two splits thus differ by whole blocks. */
+    bool holds_out_blocks;
+    uint64_t rows[2];  /* the same for any order, format, split, and selection of columns */
+    uint64_t order;    /* also depends on their order */
+    uint64_t held_out; /* of the rows that a seed has held out; 0: none */
+};
+
+/* nn_data_read, which also identifies the rows. */
+int nn_site_read(struct nn_data *out, const struct nn_schema *schema,
+                 const struct nn_source *source, const struct nn_data_options *options,
+                 const struct nn_report *report, struct nn_site_identity *identity);
+
+/* The training and held-out samples together. */
+uint64_t nn_site_count(const struct nn_data *data);
+
 /* A row has a sample's values as they were read, and then its label or targets. */
 size_t nn_site_row_width(const struct nn_dataset *data);
 

@@ -27,8 +27,9 @@ struct load {
     const struct nn_contents *contents; /* instead of the file; or NULL */
     struct nn_notes *notes;
     struct nn_error *error;
-    struct nn_error *mismatch; /* as in struct nn_report; NULL: matching is lenient */
-    bool is_inspection;        /* no trained model depends on how the file is read */
+    struct nn_error *mismatch;   /* as in struct nn_report; NULL: matching is lenient */
+    struct site_rows *site_rows; /* to be filled for nn_site_read; or NULL */
+    bool is_inspection;          /* no trained model depends on how the file is read */
     /* As up to 0.10.0, 3.1 and 3.10 are one category even in a listed column, and a word makes
      * categories of numbers with a unit. */
     bool reads_as_before;

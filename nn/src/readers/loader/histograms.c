@@ -2,6 +2,7 @@
 #include "histograms.h"
 
 #include "../../base/elementary.h"
+#include "nn/internal/site_data.h"
 #include "quantiles.h"
 #include "ranges.h"
 #include "robust.h"
@@ -65,25 +66,29 @@ static double position_of(const struct counted *column, size_t row)
     return value > 0 ? elementary_log(value) : (double)NAN;
 }
 
-int nn_histograms_locate(const struct nn_dataset *data, const struct nn_schema *schema,
-                         double *sums)
+int nn_histograms_locate(const struct nn_data *data, const struct nn_schema *schema, double *sums)
 {
-    float *positions = calloc((size_t)data->count, sizeof *positions);
+    const struct nn_dataset *parts[] = {data->samples, data->held_out, NULL};
+    float *positions = calloc((size_t)nn_site_count(data), sizeof *positions);
     struct layout layout = {.fields = NULL};
-    int err = positions ? nn_layout_open(&layout, schema, data->inputs) : NN_ENOMEM;
+    int err = positions ? nn_layout_open(&layout, schema, data->samples->inputs) : NN_ENOMEM;
 
     for (size_t i = 0; !err && i < layout.count + schema->targets.count; i++) {
         struct counted column;
         struct moments place;
         double count = 0;
+        size_t rows = 0;
 
-        if (!find_counted(&column, data, schema, &layout, i) || !column.moments)
+        if (!find_counted(&column, data->samples, schema, &layout, i) || !column.moments)
             continue;
-        for (size_t row = 0; row < data->count; row++) {
-            positions[row] = (float)position_of(&column, row);
-            count += !isnan(positions[row]);
+        for (const struct nn_dataset **part = parts; *part; part++) {
+            find_counted(&column, *part, schema, &layout, i);
+            for (size_t row = 0; row < (*part)->count; row++, rows++) {
+                positions[rows] = (float)position_of(&column, row);
+                count += !isnan(positions[rows]);
+            }
         }
-        err = nn_quantiles_locate(&place, positions, (size_t)data->count);
+        err = nn_quantiles_locate(&place, positions, rows);
         sums[SUMS_EACH * i] = count;
         sums[SUMS_EACH * i + 1] = count * place.mean;
         sums[SUMS_EACH * i + 2] =
@@ -129,7 +134,7 @@ static size_t bucket_of(const struct counted *column, size_t row)
 
 int nn_data_histograms(const struct nn_data *data, const struct nn_schema *schema, double *counts)
 {
-    const struct nn_dataset *samples = data->samples;
+    const struct nn_dataset *samples = data->samples, *parts[] = {samples, data->held_out, NULL};
     struct layout layout;
 
     if (!schema->is_robust || samples->element != NN_PACKED)
@@ -138,11 +143,13 @@ int nn_data_histograms(const struct nn_data *data, const struct nn_schema *schem
 
     memset(counts, 0, nn_schema_bucket_count(schema) * sizeof *counts);
     for (size_t i = 0; !err && i < layout.count + schema->answers.count; i++) {
-        struct counted column;
-        const bool is_counted = find_counted(&column, samples, schema, &layout, i);
+        for (const struct nn_dataset **part = parts; *part; part++) {
+            struct counted column;
+            const bool is_counted = find_counted(&column, *part, schema, &layout, i);
 
-        for (size_t row = 0; is_counted && row < samples->count; row++)
-            counts[BUCKETS * i + bucket_of(&column, row)]++;
+            for (size_t row = 0; is_counted && row < (*part)->count; row++)
+                counts[BUCKETS * i + bucket_of(&column, row)]++;
+        }
     }
     nn_layout_close(&layout);
     return err;

@@ -19,7 +19,6 @@ enum { SUMS_EACH = 3 }; /* the count, sum and sum of squares behind one struct m
 /* For nn_data_sums: each column gets the sums of a distribution with the center and scale of the
  * samples, which outliers do not move.  Targets without a logarithm keep the sums that they have.
  */
-int nn_histograms_locate(const struct nn_dataset *data, const struct nn_schema *schema,
-                         double *sums);
+int nn_histograms_locate(const struct nn_data *data, const struct nn_schema *schema, double *sums);
 
 #endif

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* The stages of loading, in order: read and encode, split, fit statistics, impute and standardize.
  */
+#include "../data/site_rows.h"
 #include "../io/npz.h"
 #include "../table/encode.h"
 #include "channels.h"
@@ -185,6 +186,8 @@ static int run_stages(struct nn_data *data, const struct load *load)
     int err = read_source(data->samples, load);
     const bool bytes = data->samples->element == NN_U8;
 
+    if (!err && load->site_rows && load->source->format != NN_TABLE)
+        err = nn_site_rows_of_samples(load, data->samples);
     if (!err && load->fit) {
         load->fit->inputs =
             load->fit->is_robust ? nn_schema_table_inputs(load->fit) : data->samples->inputs;
@@ -227,6 +230,10 @@ static int run(struct nn_data *out, struct load load)
     nn_load_begin(&load);
     int err = data.samples && (data.held_out || !splits) ? run_stages(&data, &load)
                                                          : load_no_memory(&load);
+    if (!err && data.held_out && data.held_out->count == 0) { /* a site without two blocks */
+        nn_dataset_free(data.held_out);
+        data.held_out = NULL;
+    }
     if (!err && data.held_out)
         err = nn_load_seal(&load, data.held_out);
     if (!err)
@@ -272,9 +279,8 @@ int nn_data_load(struct nn_data *out, const struct nn_schema *schema,
     return run(out, load);
 }
 
-int nn_data_read(struct nn_data *out, const struct nn_schema *schema,
-                 const struct nn_source *source, const struct nn_data_options *options,
-                 const struct nn_report *report)
+static struct load site_load(const struct nn_schema *schema, const struct nn_source *source,
+                             const struct nn_data_options *options, const struct nn_report *report)
 {
     struct load load = nn_load_plain(source, options, report->error);
 
@@ -282,7 +288,41 @@ int nn_data_read(struct nn_data *out, const struct nn_schema *schema,
     load.schema = schema;
     load.notes = report->notes;
     load.mismatch = report->mismatch;
-    return run(out, load);
+    return load;
+}
+
+int nn_data_read(struct nn_data *out, const struct nn_schema *schema,
+                 const struct nn_source *source, const struct nn_data_options *options,
+                 const struct nn_report *report)
+{
+    return run(out, site_load(schema, source, options, report));
+}
+
+int nn_site_read(struct nn_data *out, const struct nn_schema *schema,
+                 const struct nn_source *source, const struct nn_data_options *options,
+                 const struct nn_report *report, struct nn_site_identity *identity)
+{
+    struct site_rows rows = {.holds_out_blocks = identity->holds_out_blocks};
+    struct load load = site_load(schema, source, options, report);
+
+    load.site_rows = &rows;
+    const int err = run(out, load);
+    const uint64_t count = err ? 0 : nn_site_count(out);
+
+    for (uint64_t id = 0; id < count; id++) {
+        identity->rows[0] += rows.hashes[id];
+        identity->rows[1] += site_mix(rows.hashes[id]);
+        identity->order = site_mix(identity->order ^ rows.hashes[id]);
+    }
+    identity->held_out = rows.held_out;
+    free(rows.hashes);
+    free(rows.keys);
+    return err;
+}
+
+uint64_t nn_site_count(const struct nn_data *data)
+{
+    return data->samples->count + (data->held_out ? data->held_out->count : 0);
 }
 
 size_t nn_site_row_width(const struct nn_dataset *data)

@@ -203,44 +203,47 @@ size_t nn_schema_sum_count(const struct nn_schema *schema)
     return SUMS_EACH * (count > 0 ? count + 1 : 0);
 }
 
-/* Sites have no common origin but 0.  *span: from the lowest value of the block to its highest. */
-static int export_sums(struct block block, double *out, double *span)
+/* Adds a block's sums to `out`, and widens `range` to its values.  Sites have no common origin but
+ * 0. */
+static int export_sums(struct block block, double *out, double range[2])
 {
     struct sums *sums = sum_groups(block);
-    double low = HUGE_VAL, high = -HUGE_VAL;
 
     if (!sums)
         return NN_ENOMEM;
     for (const struct sums *at = sums; at < sums + block.groups; at++) {
-        *out++ = at->count;
-        *out++ = at->sum + at->count * at->origin;
-        *out++ = at->squares + at->origin * (2 * at->sum + at->count * at->origin);
-        low = at->count > 0 && (double)at->low < low ? (double)at->low : low;
-        high = at->count > 0 && (double)at->high > high ? (double)at->high : high;
+        *out++ += at->count;
+        *out++ += at->sum + at->count * at->origin;
+        *out++ += at->squares + at->origin * (2 * at->sum + at->count * at->origin);
+        range[0] = at->count > 0 ? fmin((double)at->low, range[0]) : range[0];
+        range[1] = at->count > 0 ? fmax((double)at->high, range[1]) : range[1];
     }
-    *span = fmax(high - low, 0);
     free(sums);
     return NN_OK;
 }
 
 int nn_data_sums(struct nn_data *data, const struct nn_schema *schema, double *sums)
 {
-    const struct nn_dataset *samples = data->samples;
-    const size_t groups = schema->features.count;
-    double *span_sums = sums + SUMS_EACH * (groups + schema->targets.count), span;
+    const struct nn_dataset *parts[] = {data->samples, data->held_out, NULL};
+    const size_t groups = schema->is_robust ? 0 : schema->features.count;
+    double *target_sums = sums + SUMS_EACH * schema->features.count;
+    double *span_sums = target_sums + SUMS_EACH * schema->targets.count;
+    double range[] = {HUGE_VAL, -HUGE_VAL}, unused[] = {0, 0};
 
     memset(sums, 0, nn_schema_sum_count(schema) * sizeof *sums);
-    if (samples->targets > 0 && samples->targets == schema->targets.count &&
-        export_sums(block_of_targets(samples), sums + SUMS_EACH * groups, &span))
-        return NN_ENOMEM;
+    for (const struct nn_dataset **part = parts; *part; part++) {
+        if ((*part)->targets > 0 && (*part)->targets == schema->targets.count &&
+            export_sums(block_of_targets(*part), target_sums, unused))
+            return NN_ENOMEM;
+        if (groups > 0 && export_sums(block_of_samples(*part, groups), sums, range))
+            return NN_ENOMEM;
+    }
     if (schema->is_robust)
-        return nn_histograms_locate(samples, schema, sums);
-    if (groups == 0)
-        return NN_OK;
-    if (export_sums(block_of_samples(samples, groups), sums, &span))
-        return NN_ENOMEM;
-    span_sums[0] = (double)samples->count;
-    span_sums[1] = (double)samples->count * span;
+        return nn_histograms_locate(data, schema, sums);
+    if (groups > 0) {
+        span_sums[0] = (double)nn_site_count(data);
+        span_sums[1] = span_sums[0] * fmax(range[1] - range[0], 0);
+    }
     return NN_OK;
 }
 

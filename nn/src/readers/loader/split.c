@@ -1,10 +1,17 @@
 /* SPDX-License-Identifier: MIT */
 #include "split.h"
 
+#include "../../base/sizes.h"
+#include "../../base/sort.h"
+#include "../data/site_rows.h"
+
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+
+/* A block of a federated site has this share of its distinct rows, and at least so many. */
+enum { BLOCK_ONE_IN = 20, BLOCK_ROWS_MIN = 20 };
 
 /* No epoch of a run has this number, so the split is independent of the training order. */
 static const uint64_t split_epoch = UINT32_MAX;
@@ -43,6 +50,33 @@ static int choose(const struct nn_dataset *data, struct nn_split split, bool *he
         chosen += held[id];
     }
     free(quota);
+    return NN_OK;
+}
+
+/* The same for a site: the blocks divide its distinct rows in the order of their hashes. */
+static int choose_blocks(const uint64_t *hashes, size_t total, double fraction, bool *held,
+                         uint64_t *count)
+{
+    uint64_t *sorted = calloc(2 * total, sizeof *sorted);
+    size_t distinct = 0;
+
+    if (!sorted)
+        return NN_ENOMEM;
+    memcpy(sorted, hashes, total * sizeof *sorted);
+    nn_sort_keys(sorted, sorted + total, total);
+    for (size_t i = 0; i < total; i++) {
+        if (distinct == 0 || sorted[i] != sorted[distinct - 1])
+            sorted[distinct++] = sorted[i];
+    }
+    const size_t block = size_max(distinct / BLOCK_ONE_IN, BLOCK_ROWS_MIN);
+    const size_t wanted = (size_t)round(fraction * (double)distinct / (double)block);
+    const size_t held_blocks = size_min(size_max(wanted, 1), distinct / block / 2);
+
+    for (size_t id = 0; id < total; id++) {
+        held[id] = hashes[id] < sorted[held_blocks * block];
+        *count += held[id];
+    }
+    free(sorted);
     return NN_OK;
 }
 
@@ -118,9 +152,18 @@ static void note_unscored(const struct load *load, const struct nn_dataset *data
 int nn_split_samples(const struct load *load, struct nn_dataset *data, struct nn_dataset *held_out)
 {
     const struct nn_split split = load->options->split;
-    bool *held = calloc((size_t)data->count, sizeof *held);
-    int err = held ? choose(data, split, held, &held_out->count) : NN_ENOMEM;
+    struct site_rows *site = load->site_rows;
+    const bool has_blocks = site && site->holds_out_blocks;
+    const size_t total = (size_t)data->count;
+    bool *held = calloc(total, sizeof *held);
+    int err = NN_ENOMEM;
 
+    if (held && has_blocks)
+        err = choose_blocks(site->hashes, total, split.fraction, held, &held_out->count);
+    else if (held)
+        err = choose(data, split, held, &held_out->count);
+    for (size_t id = 0; !err && site && !has_blocks && id < total; id++)
+        site->held_out += held[id] ? site->hashes[id] : 0;
     if (!err && held_out->count > 0)
         err = move(data, held_out, held);
     free(held);
@@ -129,6 +172,12 @@ int nn_split_samples(const struct load *load, struct nn_dataset *data, struct nn
                          "not enough memory to split its labels or targets for data.validation");
     if (err)
         return nn_load_fail_copy(load, "for data.validation");
+    if (held_out->count == 0 && has_blocks) {
+        nn_note_warning(load->notes, load->path,
+                        "holds out no rows, because that takes %d distinct ones at a site",
+                        2 * BLOCK_ROWS_MIN);
+        return NN_OK;
+    }
     if (held_out->count == 0) {
         return nn_load_fail(load,
                             "has too few samples (%" PRIu64

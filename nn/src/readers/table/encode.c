@@ -11,6 +11,7 @@
 #include "hints.h"
 #include "profile.h"
 #include "selection.h"
+#include "site_table.h"
 
 #include <assert.h>
 #include <math.h>
@@ -945,6 +946,8 @@ static int encode_frame(struct nn_dataset *data, struct frame *frame,
         err = check_width(data, frame, selection);
     if (!err && !load->fit && load->schema->names.count > 0)
         err = check_units(frame, selection, data->inputs);
+    if (!err && load->site_rows)
+        err = nn_site_table_hash(frame, selection);
     if (err)
         return err;
     summarize(frame, selection);
