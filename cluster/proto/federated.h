@@ -23,6 +23,11 @@ enum {
 /* `sample_type` of WELCOME.  It is 0 until the first node decides it. */
 enum { FEDERATED_BYTES = 1, FEDERATED_FLOATS = 2 };
 
+/* The text of a LEAVE that stops the run. */
+#define FEDERATED_NORM_REFUSAL                                                                     \
+    "the node's samples differ too much from the other sites' for batch_norm, which would lose "   \
+    "accuracy; use layer_norm in model.layers"
+
 /* `type` of FED_TASK. */
 enum federated_task { TASK_STATISTICS, TASK_TRAIN, TASK_EVALUATE, TASK_HISTOGRAMS, TASK_CALIBRATE };
 

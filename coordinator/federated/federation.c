@@ -114,6 +114,11 @@ static void on_member_down(void *job, struct member *member, enum member_end end
         return;
     roster_remove(&fed->roster, &fed->roster.nodes[member->idx], end != MEMBER_LEFT);
     aggregation_on_lost(&fed->aggregation, member);
+    /* The other groups would finish a model that lacks the very samples that differ. */
+    if (strcmp(member->leave_text, FEDERATED_NORM_REFUSAL) == 0)
+        round_interrupt(fed, EXIT_NODES,
+                        "batch_norm does not suit all sites; train again with layer_norm in "
+                        "model.layers, or without the sites that declined");
 }
 
 /* It keeps its task.  If that was cancelled meanwhile, its time to confirm starts on its return. */

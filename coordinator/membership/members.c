@@ -316,7 +316,7 @@ static enum member_news heard_ready(struct members *members, struct member *memb
 static void heard_leave(struct members *members, struct member *member, const struct input *input)
 {
     const bool lacks_memory = input->head.leave.reason == LEAVE_NO_MEMORY;
-    char reason[BODY_TEXT_MAX];
+    char *reason = member->leave_text;
 
     if ((input->head.leave.reason == LEAVE_DECLINED || lacks_memory) && member->name[0] &&
         body_refuse_decode(reason, input->body, input->body_len))

@@ -107,18 +107,19 @@ struct member {
     uint64_t heard_ns; /* absent: when it was last heard */
     bool dropped;      /* its connection is being aborted, for this reason: */
     enum member_end end;
-    uint64_t in_flight_bytes;  /* to it, at the last tick */
-    uint64_t lost_packets;     /* to it, until the last tick */
-    uint64_t acks;             /* changes only with an acknowledgement from it */
-    uint64_t unacked_ns;       /* for how long packets to it have been in flight without one */
-    uint64_t asked_ns;         /* of its last result or request */
-    uint64_t moved_ns;         /* of its last sign of progress */
-    uint64_t payload;          /* message bytes in both directions at that time */
-    bool ended;                /* its process is known to have exited */
-    uint64_t until_ns;         /* CONNECTED, JOINING, INSPECTING: it is dropped then */
-    uint32_t probes_left;      /* INSPECTING */
-    bool must_drain, draining; /* members_tick is to ask it to leave; has asked */
-    double metrics[METRICS];   /* its latest; 0 before the first */
+    char leave_text[BODY_TEXT_MAX]; /* why it has declined the job; "": it has not */
+    uint64_t in_flight_bytes;       /* to it, at the last tick */
+    uint64_t lost_packets;          /* to it, until the last tick */
+    uint64_t acks;                  /* changes only with an acknowledgement from it */
+    uint64_t unacked_ns;            /* for how long packets to it have been in flight without one */
+    uint64_t asked_ns;              /* of its last result or request */
+    uint64_t moved_ns;              /* of its last sign of progress */
+    uint64_t payload;               /* message bytes in both directions at that time */
+    bool ended;                     /* its process is known to have exited */
+    uint64_t until_ns;              /* CONNECTED, JOINING, INSPECTING: it is dropped then */
+    uint32_t probes_left;           /* INSPECTING */
+    bool must_drain, draining;      /* members_tick is to ask it to leave; has asked */
+    double metrics[METRICS];        /* its latest; 0 before the first */
     struct member_plan plan;
 };
 

@@ -713,9 +713,7 @@ int learner_train(struct learner *learner, const struct message *task,
     struct leaves_sum sum;
 
     if (learner->has_norm_shift)
-        return refuse(learner, "the node's samples differ too much from the other sites' for "
-                               "batch_norm, which would lose accuracy; use layer_norm in "
-                               "model.layers");
+        return refuse(learner, FEDERATED_NORM_REFUSAL);
     const int err = plan->only_measures ? norm_shift_measure(&learner->local, &work, values, &sum)
                                         : local_round_train(&learner->local, &work, values, &sum);
 

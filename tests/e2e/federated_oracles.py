@@ -7,7 +7,7 @@ drift      It also predicts as well if the sites have different classes or units
 unequal    A small site with very large targets does not make it diverge.
 norms      With batch_norm, such sites decline.  They can use layer_norm, and sites that are alike can use either.
 columns    They also decline if only one of many columns differs, or if they join late.
-resumed    The same holds in a resumed run.
+resumed    They do so in a resumed run too, which then stops.
 sums       The same rows enter any run and give the same statistics. Other rows need the owner's consent.
 """
 
@@ -385,7 +385,7 @@ def resumed_case(seed):
         run = place.coordinator("resume", "sites", "--listen", f"127.0.0.1:{port}", "--nodes", 2 * SITES)
         wait_for(run, f"0/{2 * SITES} nodes joined")
         start_sites(place, port, 2 * SITES)
-        wait_for(run, "differ too much .* for batch_norm")
+        check("batch_norm does not suit all sites" in finish(run, 6)[1], "the run did not name the cause")
 
 
 # ---------- sums that differ by little ----------
