@@ -536,7 +536,7 @@ def refusals():
                 (text.replace("outcome", "PRIVATE"), offer, "'outcome'", "missing column: 'outcome'"),
                 (text.replace("better", "PRIVATE", 1), offer, "PRIVATE", "none of: better, same, worse"),
                 (text.replace("east", "PRIVATE", 1), offer, "PRIVATE", "'ward' is none of: east, north, west"),
-                (text.replace(",,", ",PRIVATE,"), offer, "bad.csv:9.*PRIVATE", "see the node's log"),
+                (re.sub(r",-0\.\d+,", ",PRIVATE,", text), offer, "bad.csv:2.*PRIVATE", "see the node's log"),
                 (TEMPLATE, offer, "3 training samples", None),
                 (text, f"{trusting} --offer other=bad.csv", "does not offer the data set 'trial'", None),
                 (text, f"{trusting} --offer trial=train-images.gz,train-labels.gz", "trains on a table", None),
