@@ -270,7 +270,7 @@ class BatchSamplers(Case):
                     for sampler in samplers_of(epoch):
                         for numbers in run.batches(NUMBERS, batch_sampler=sampler):
                             interrupt_at(last or 1000)(run)
-                            seen.append(numbers.tolist())
+                            seen += [] if is_check(run) else [numbers.tolist()]
                             backward(model, numbers)
                             run.step()
             return seen
