@@ -401,6 +401,32 @@ START_TEST(table_rules__a_guess_from_the_first_rows_is_checked_against_all)
 }
 END_TEST
 
+START_TEST(table_rules__stray_quotes_are_refused_unless_their_column_had_such_texts)
+{
+    static const struct {
+        const char *rows;
+        uint64_t count; /* 0: refused */
+    } cases[] = {{"1,red,\"ok, fine\",a\n2,red,\",a\n3,red,,a\n4,red,\",a\n5,red,,a\n", 0},
+                 {"1,red,\"big,a\n900,pink,small\",a\n2,red,ok,a\n", 0},
+                 {"1,red,ok,\"a\n2,red,ok,b\"\n3,red,ok,a\n", 2},
+                 {"1,red,ok,\"a\n2,red,ok,b\n3,red,ok,c\n4,red,ok,d\"\n", 0},
+                 {"1,red,\"big,a\nUnknown,red,small\",a\n2,red,ok,a\n3,red,ok,a\n", 3},
+                 {"1,red,ok,\"High St\n2,b,c,d\n3,e,f,g\"\n", 1}};
+
+    add("x,color,note,address,y\n1,red,ok,\"High St\n2,b,c,d\n3,e,f,g\",1\n");
+    for (unsigned row = 0; row < ROWS; row++)
+        add("%u,%s,ok,\"a\",%u\n", row % 9, row % 2 ? "red" : "blue", row);
+    const struct model model = train((struct nn_data_options){.robust.enabled = true});
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        add("x,color,note,address\n%s", cases[i].rows);
+        ck_assert_msg(count_rows(model) == cases[i].count, "%zu: %s", i, error.text);
+        ck_assert_msg(strstr(cases[i].count ? notes.lines[0].text : error.text, "quotes"), "%zu",
+                      i);
+    }
+    nn_schema_free(model.schema);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -411,7 +437,8 @@ int main(void)
         table_rules__a_few_words_among_numbers_train_as_gaps_do,
         table_rules__labels_merge_by_their_spelling_alone,
         table_rules__a_listed_column_keeps_codes_apart_unless_its_run_began_otherwise,
-        table_rules__a_guess_from_the_first_rows_is_checked_against_all};
+        table_rules__a_guess_from_the_first_rows_is_checked_against_all,
+        table_rules__stray_quotes_are_refused_unless_their_column_had_such_texts};
 
     return RUN_SUITE("table_rules", tests);
 }

@@ -11,8 +11,9 @@ from .graph import Graph
 
 # A key that is not listed might change the samples, so it is refused. `pixels` concerns only decoding.
 _KEYS = {"version", "inputs", "bytes", "header", "decimal", "columns", "answers", "classes", "features", "targets",
-         "split", "pixels", "grouped_separator", "line_breaks"}
-_CHECK_KEYS = {"filled", "extent", "drifts", "unknown", "symbols"}  # They only decide what `predict` refuses.
+         "split", "pixels", "grouped_separator"}
+# These only decide what `predict` refuses.
+_CHECK_KEYS = {"filled", "extent", "drifts", "unknown", "symbols", "line_breaks"}
 _COLUMN_KEYS = {1: {"name", "role", "categories", "range"} | _CHECK_KEYS, 2: robust.KEYS | _CHECK_KEYS}
 
 

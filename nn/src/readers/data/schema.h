@@ -34,6 +34,7 @@ struct schema_column {
     struct extent extent;
     bool drifts;      /* the second half of the rows often had values beyond those of the first */
     uint64_t unknown; /* different values that got no input, such as words among numbers */
+    uint64_t line_breaks; /* the most that one of its cells had */
     char
         symbols[UNIT_BYTES_MAX]; /* the % and currency signs of its numbers, unless `unit` is all */
 
@@ -83,7 +84,6 @@ struct nn_schema {
     bool has_header;
     char decimal;           /* the table's decimal mark; 0: unknown */
     char grouped_separator; /* of its cells, if a number was like 1,234 for a thousand; else 0 */
-    uint64_t line_breaks;   /* the most that one of its cells had */
     size_t inputs;          /* values in an encoded sample */
     bool bytes;             /* the samples were NN_U8 */
     struct scaling features, targets;

@@ -102,6 +102,8 @@ static json_t *pack_column(const char *name, const struct schema_column *column)
                             (json_int_t)column->extent.small_count));
     if (column->unknown > 0)
         out = set(out, "unknown", json_integer((json_int_t)column->unknown));
+    if (column->line_breaks > 0)
+        out = set(out, "line_breaks", json_integer((json_int_t)column->line_breaks));
     if (column->symbols[0])
         out = set(out, "symbols", json_string(column->symbols));
     out = set_flag(out, "drifts", column->drifts);
@@ -152,8 +154,6 @@ char *nn_schema_json(const struct nn_schema *schema)
         "split", "fraction", schema->split.fraction, "seed", (json_int_t)schema->split.seed);
     if (schema->grouped_separator)
         root = set(root, "grouped_separator", json_stringn(&schema->grouped_separator, 1));
-    if (schema->line_breaks > 0)
-        root = set(root, "line_breaks", json_integer((json_int_t)schema->line_breaks));
     char *text = add_pixels(root, &schema->pixels) ? json_dumps(root, JSON_COMPACT) : NULL;
     json_decref(root);
     return text;
@@ -206,6 +206,7 @@ static bool unpack_checks(struct schema_column *column, json_t *object)
     column->drifts = json_is_true(json_object_get(object, "drifts"));
     extent->small_count = (uint64_t)small_count;
     column->unknown = (uint64_t)unknown;
+    column->line_breaks = (uint64_t)json_integer_value(json_object_get(object, "line_breaks"));
     memcpy(column->symbols, symbols, strlen(symbols) + 1);
     return -size_max <= extent->low && extent->low <= extent->high && extent->high <= size_max;
 }
@@ -368,21 +369,19 @@ static bool unpack_pixels(struct nn_pixels *pixels, const json_t *root)
 
 static bool unpack(struct nn_schema *schema, json_t *root)
 {
-    json_int_t version, inputs, seed, line_breaks = 0;
+    json_int_t version, inputs, seed;
     const char *decimal, *separator = "";
     int bytes, header;
 
-    if (json_unpack(root, "{sI sI sb sb ss s{sF sI} s?s s?I}", "version", &version, "inputs",
-                    &inputs, "bytes", &bytes, "header", &header, "decimal", &decimal, "split",
-                    "fraction", &schema->split.fraction, "seed", &seed, "grouped_separator",
-                    &separator, "line_breaks", &line_breaks))
+    if (json_unpack(root, "{sI sI sb sb ss s{sF sI} s?s}", "version", &version, "inputs", &inputs,
+                    "bytes", &bytes, "header", &header, "decimal", &decimal, "split", "fraction",
+                    &schema->split.fraction, "seed", &seed, "grouped_separator", &separator))
         return false;
     schema->inputs = (size_t)inputs;
     schema->bytes = bytes;
     schema->has_header = header;
     schema->decimal = decimal[0];
     schema->grouped_separator = separator[0];
-    schema->line_breaks = (uint64_t)line_breaks;
     schema->split.seed = (uint64_t)seed;
     schema->is_robust = version == VERSION_ROBUST;
     return (version == VERSION_BASIC || schema->is_robust) && inputs > 0 &&

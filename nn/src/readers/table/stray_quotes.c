@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 #include "stray_quotes.h"
 
-#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -9,14 +8,12 @@
 enum {
     MISFITS_ONE_IN = 3, /* some of the merged rows may have faults or words of their own */
     CATEGORY_ROWS = 10, /* with so many rows for each, a further category is unlikely */
-    COMPARED_MAX = 8,
-    RANGE_ROWS_MIN = 10
+    COMPARED_MAX = 8
 };
 
 struct quoted_column {
-    uint64_t bare, quoted; /* its cells of one line that are not empty */
+    uint64_t bare, quoted; /* its cells of one line */
     bool has_text;         /* of several lines, which are not rows */
-    float low, high;       /* of its numbers */
 };
 
 struct check {
@@ -27,8 +24,9 @@ struct check {
 /* How the lines of a cell compare with the rows of the table. */
 enum likeness {
     LINES_TEXT,
-    LINES_FIT,  /* they could be rows */
-    LINES_KNOWN /* they also have the categories of the other rows */
+    LINES_UNLIKE, /* they have the width of rows, but not their values */
+    LINES_FIT,    /* they could be rows */
+    LINES_KNOWN   /* they also have the categories of the other rows */
 };
 
 /* A record, and the quotes of one of its cells. */
@@ -100,43 +98,40 @@ static char *copy_unquoted(const struct enclosure *enclosure, size_t *len)
 /* The values that a column is limited to, or NULL. */
 static const struct names *categories_of(const struct frame *frame, size_t idx)
 {
-    const struct nn_schema *schema = frame->load->schema;
-    const struct frame_column *column = &frame->columns[idx];
-    const size_t trained = nn_names_find(&schema->names, nn_names_at(&frame->header.names, idx));
+    const struct names *values = &frame->columns[idx].values;
+    const size_t rows_each = values->count < CATEGORY_ROWS ? values->count : CATEGORY_ROWS;
 
-    if (column->type != COLUMN_TEXT)
-        return NULL;
-    if (column->values.count *
-            (column->values.count < CATEGORY_ROWS ? column->values.count : CATEGORY_ROWS) <=
-        frame->rows)
-        return &column->values;
-    return trained != NAMES_NONE && schema->columns[trained].role == ROLE_CATEGORY &&
-                   !schema->columns[trained].is_open
-               ? &schema->columns[trained].categories
+    return frame->columns[idx].type == COLUMN_TEXT && values->count * rows_each <= frame->rows
+               ? values
                : NULL;
 }
 
-static enum likeness compare_cell(const struct check *check, size_t idx, struct cell cell)
+static enum likeness compare_cell(const struct frame *frame, size_t idx, struct cell cell)
 {
-    const struct frame *frame = check->frame;
-    const struct quoted_column *column = &check->columns[idx];
+    const struct frame_column *column = &frame->columns[idx];
     const struct names *categories = categories_of(frame, idx);
-    const double margin = (double)column->high - (double)column->low;
     char text[CELL_TEXT_MAX];
-    double value;
 
     if (nn_cell_is_missing(cell, frame->load->options->csv.missing, false))
         return LINES_FIT;
     if (categories)
         return nn_names_find_exact(categories, nn_cell_text(cell, text)) == NAMES_NONE
-                   ? LINES_TEXT
+                   ? LINES_UNLIKE
                    : LINES_KNOWN;
-    if (!(margin > 0) || !nn_cell_number(cell, frame->decimal, &value))
-        return LINES_FIT;
-    const bool is_far =
-        value < (double)column->low - margin || value > (double)column->high + margin;
-    const bool is_padded = cell_has_leading_zero(cell) && !frame->columns[idx].may_have_codes;
-    return is_far || is_padded ? LINES_TEXT : LINES_FIT;
+    const bool is_padded =
+        column->type == COLUMN_NUMBER && cell_has_leading_zero(cell) && !column->may_have_codes;
+    return is_padded ? LINES_UNLIKE : LINES_FIT;
+}
+
+/* New rows may hold any value, so only the training table can speak for their quotes. */
+static bool has_new_rows(const struct load *load)
+{
+    return load->schema->names.count > 0 && !unusable_is_training(load);
+}
+
+static bool are_rows(uint64_t rows, uint64_t lines)
+{
+    return rows >= 2 && (lines - rows) * MISFITS_ONE_IN <= lines;
 }
 
 /* `text` is the record without the quotes. */
@@ -150,30 +145,32 @@ static enum likeness compare_lines(const struct check *check, const struct enclo
                       .has_no_comments = frame->body.has_no_comments};
     struct row_pattern pattern = frame->body.pattern;
     struct record record = {.count = 0};
-    uint64_t rows = 0, misfits = 0, cells[LINES_KNOWN + 1] = {0};
+    uint64_t lines = 0, full_lines = 0, rows = 0, cells[LINES_KNOWN + 1] = {0};
 
     pattern.width = frame->width;
     for (bool is_header = enclosure->is_header; nn_csv_next(&csv, &record); is_header = false) {
         pattern.numeric = is_header ? 0 : frame->body.pattern.numeric;
         const bool fits = nn_record_fits(&record, &pattern);
 
+        lines++;
+        full_lines += record.count >= frame->width && record.used <= frame->width;
         rows += fits;
-        misfits += !fits;
         for (size_t i = 0; fits && !is_header && i < frame->width; i++) {
             /* The other cells are those of the merged row, and so prove nothing. */
-            const bool is_enclosed = i < enclosure->column ? rows + misfits > 1 : csv.at < csv.end;
+            const bool is_enclosed = i < enclosure->column ? lines > 1 : csv.at < csv.end;
 
             if (is_enclosed && i != enclosure->column)
-                cells[compare_cell(check, i, record.cells[i])]++;
+                cells[compare_cell(frame, i, record.cells[i])]++;
         }
     }
     const bool is_well_formed = !record.fault;
     nn_record_close(&record);
-    if (!is_well_formed || rows < 2 || misfits * MISFITS_ONE_IN > rows + misfits)
+    if (!is_well_formed || !are_rows(full_lines, lines))
         return LINES_TEXT;
-    if (cells[LINES_TEXT] > cells[LINES_KNOWN])
-        return count_line_breaks(enclosure->opening, enclosure->closing) > 1 ? LINES_FIT
-                                                                             : LINES_TEXT;
+    if (!are_rows(rows, lines))
+        return LINES_UNLIKE;
+    if (cells[LINES_UNLIKE] > cells[LINES_FIT] + cells[LINES_KNOWN])
+        return lines > 2 || has_new_rows(frame->load) ? LINES_FIT : LINES_UNLIKE;
     return cells[LINES_KNOWN] > 0 ? LINES_KNOWN : LINES_FIT;
 }
 
@@ -192,8 +189,28 @@ static int compare(const struct check *check, const struct enclosure *enclosure,
     free(text);
     if (*out == LINES_FIT && body->pattern.numeric == 0 &&
         !has_tight_separator(enclosure->opening, enclosure->closing, body->separator))
-        *out = LINES_TEXT;
+        *out = LINES_UNLIKE;
     return NN_OK;
+}
+
+/* The most line breaks of a cell in training.  Without names, that is over all the columns that may
+ * stand at this position. */
+static uint64_t trained_line_breaks(const struct frame *frame, size_t idx)
+{
+    const struct nn_schema *schema = frame->load->schema;
+    const size_t count = schema->names.count;
+    uint64_t most = 0;
+
+    if (frame->header.present && schema->has_header && !frame->header.numbered) {
+        const size_t trained = nn_names_find(&schema->names, nn_frame_name(frame, idx));
+
+        return trained == NAMES_NONE ? 0 : schema->columns[trained].line_breaks;
+    }
+    const size_t added = frame->width > count ? frame->width - count : 0;
+    const size_t left_out = count + added - frame->width;
+    for (size_t i = idx > added ? idx - added : 0; i < count && i <= idx + left_out; i++)
+        most = schema->columns[i].line_breaks > most ? schema->columns[i].line_breaks : most;
+    return most;
 }
 
 static bool is_suspect(const struct check *check, const struct enclosure *enclosure,
@@ -202,14 +219,18 @@ static bool is_suspect(const struct check *check, const struct enclosure *enclos
     const struct frame *frame = check->frame;
     const struct quoted_column *column = &check->columns[enclosure->column];
     const uint64_t line_breaks = count_line_breaks(enclosure->opening, enclosure->closing);
-    const uint64_t trained = frame->load->fit ? 0 : frame->load->schema->line_breaks;
+    const uint64_t trained = frame->load->fit || enclosure->is_header
+                                 ? 0
+                                 : trained_line_breaks(frame, enclosure->column);
 
+    if (column->bare == 0 && column->quoted > 0)
+        return false;
     if (frame->width == 1)
         return line_breaks > 2 * trained && !enclosure->is_header;
-    if (line_breaks > 1 || enclosure->is_header)
-        return likeness != LINES_TEXT;
-    return trained == 0 &&
-           (likeness == LINES_KNOWN || (likeness == LINES_FIT && !column->has_text));
+    if (likeness < LINES_FIT || line_breaks <= trained)
+        return false;
+    return likeness == LINES_KNOWN || line_breaks > 1 || enclosure->is_header ||
+           !column->has_text || has_new_rows(frame->load);
 }
 
 static int report(const struct load *load, const struct record *record, const struct csv *after,
@@ -246,10 +267,11 @@ static int visit(const struct check *check, const struct record *record, const s
         const uint64_t line_breaks = find_quotes(&enclosure, cell);
         enum likeness likeness;
 
-        if (line_breaks == 0 && cell.len > 0 && !enclosure.is_header)
+        if (line_breaks == 0 && !enclosure.is_header)
             *(cell.quoted ? &column->quoted : &column->bare) += 1;
-        if (fit && line_breaks > fit->line_breaks && !enclosure.is_header)
-            fit->line_breaks = line_breaks;
+        if (fit && fit->columns && line_breaks > fit->columns[i].line_breaks &&
+            !enclosure.is_header)
+            fit->columns[i].line_breaks = line_breaks;
         if (line_breaks == 0 || after->counts_records || ++compared > COMPARED_MAX)
             continue;
         enclosure.column = i;
@@ -257,8 +279,8 @@ static int visit(const struct check *check, const struct record *record, const s
         if (err)
             return err;
         /* A name of several lines says nothing about the cells below it. */
-        column->has_text |= likeness == LINES_TEXT && !enclosure.is_header;
-        if (!is_judging || (column->bare == 0 && column->quoted > 0))
+        column->has_text |= likeness < LINES_FIT && !enclosure.is_header;
+        if (!is_judging)
             continue;
         if (is_suspect(check, &enclosure, likeness))
             return report(frame->load, record, after, i);
@@ -270,23 +292,6 @@ static int visit(const struct check *check, const struct record *record, const s
         }
     }
     return NN_OK;
-}
-
-static void find_ranges(const struct check *check)
-{
-    const struct frame *frame = check->frame;
-
-    for (size_t i = 0; i < frame->width; i++) {
-        const bool has_range = frame->columns[i].type == COLUMN_NUMBER && !frame->load->is_matrix &&
-                               frame->columns[i].numbers >= RANGE_ROWS_MIN;
-        struct quoted_column *column = &check->columns[i];
-
-        column->low = column->high = NAN;
-        for (size_t row = 0; has_range && row < frame->rows; row++) {
-            column->low = fminf(column->low, frame->cells[row * frame->width + i]);
-            column->high = fmaxf(column->high, frame->cells[row * frame->width + i]);
-        }
-    }
 }
 
 int nn_stray_quotes_check(const struct frame *frame, const struct csv *end)
@@ -302,7 +307,6 @@ int nn_stray_quotes_check(const struct frame *frame, const struct csv *end)
     const struct check check = {frame, calloc(frame->width, sizeof *check.columns)};
     if (!check.columns)
         return load_no_memory(frame->load);
-    find_ranges(&check);
     for (int pass = 0; pass <= may_be_stray; pass++) {
         struct csv csv = has_header ? frame->head : frame->body;
 
