@@ -427,6 +427,21 @@ START_TEST(table_rules__stray_quotes_are_refused_unless_their_column_had_such_te
 }
 END_TEST
 
+START_TEST(table_rules__a_tab_separates_nothing_in_a_single_column)
+{
+    add("review,y\ngood one,1\nbad one,2\ngood,3\n");
+    const struct model model = train((struct nn_data_options){.robust = {true, .text = "review"}});
+    struct nn_data data;
+
+    add("review\ngood one\ngood\tone\nbad\tone\nbad\tone\n");
+    ck_assert_msg(parse(&data, model.schema, model.inputs) == NN_OK, "%s", error.text);
+    ck_assert_uint_eq(nn_dataset_count(data.samples), 4);
+    expect_same_row(&data, 0, &data, 1);
+    nn_data_free(&data);
+    nn_schema_free(model.schema);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -438,7 +453,8 @@ int main(void)
         table_rules__labels_merge_by_their_spelling_alone,
         table_rules__a_listed_column_keeps_codes_apart_unless_its_run_began_otherwise,
         table_rules__a_guess_from_the_first_rows_is_checked_against_all,
-        table_rules__stray_quotes_are_refused_unless_their_column_had_such_texts};
+        table_rules__stray_quotes_are_refused_unless_their_column_had_such_texts,
+        table_rules__a_tab_separates_nothing_in_a_single_column};
 
     return RUN_SUITE("table_rules", tests);
 }

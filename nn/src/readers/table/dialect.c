@@ -122,7 +122,8 @@ static size_t full_width(const struct load *load, struct csv csv, struct fit fit
     return width;
 }
 
-/* A model of one feature may get just that column, whose commas and spaces separate nothing. */
+/* A model of one feature may get just that column, whose commas, tabs and spaces separate nothing.
+ */
 static bool is_single_column(const struct load *load, struct csv csv, struct record *record)
 {
     const struct nn_schema *schema = load->schema;
@@ -309,8 +310,8 @@ struct csv nn_dialect_detect(const struct load *load, struct csv csv, size_t *wi
         nn_csv_skip_line(&csv);
     take_sep_line(&csv);
     if (!csv.separator)
-        csv.separator =
-            is_single_column(load, csv, &record) ? '\t' : detect_separator(csv, &record);
+        csv.separator = is_single_column(load, csv, &record) ? DIALECT_NO_SEPARATOR
+                                                             : detect_separator(csv, &record);
     const struct fit fit = try_separator(csv, &record);
     if (options->skip_lines == 0 && layout != NN_LAYOUT_EXACT &&
         !nn_dialect_has_row_names(load, csv, &record))

@@ -10,6 +10,9 @@
 
 enum { DIALECT_SAMPLE_ROWS = 100, DIALECT_SAMPLE_CELLS = 1 << 20 };
 
+/* For a table of one column: ASCII's unit separator, which text does not have. */
+enum { DIALECT_NO_SEPARATOR = 0x1f };
+
 /* Advances a cursor to the header or first row, past any sep= line and titles.  *width is the
  * number of cells in a typical row, without trailing separators. */
 struct csv nn_dialect_detect(const struct load *load, struct csv csv, size_t *width);

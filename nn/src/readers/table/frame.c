@@ -675,8 +675,10 @@ static int settle_decimal(struct frame *frame, struct pass *pass)
     const uint64_t grouped = pass->forms[NUMBER_GROUPED], ambiguous = pass->forms[NUMBER_AMBIGUOUS];
     /* A template says nothing about how another site writes its numbers. */
     const int trained = frame->load->mismatch ? 0 : frame->load->schema->decimal;
-    const bool is_like_training =
-        trained != 0 && frame->load->schema->grouped_separator == frame->body.separator;
+    const char grouped_separator = frame->load->schema->grouped_separator;
+    const bool is_like_training = trained != 0 && grouped_separator &&
+                                  (grouped_separator == frame->body.separator ||
+                                   frame->body.separator == DIALECT_NO_SEPARATOR);
 
     frame->decimal_seen = points + commas > 0;
     /* A few rows may not show the mark of their table, so it holds until they contradict it. */
