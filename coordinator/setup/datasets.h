@@ -23,6 +23,12 @@ int datasets_fail(struct nn_error *error, const char *key, const char *text);
  * -1. */
 int datasets_list_bad_images(const struct config *config, const struct nn_error *error);
 
+enum { DATASETS_PATH_MAX = 2 * CONFIG_PATH_MAX };
+
+/* The path of `name` in the directory of the file `neighbour`.  Returns `out`. */
+const char *datasets_path_beside(const char *neighbour, const char *name,
+                                 char out[DATASETS_PATH_MAX]);
+
 /* Reads the file `name`, relative to the directory of the file `neighbour`. */
 int datasets_read_schema(struct nn_schema **out, const char *neighbour, const char *name,
                          struct nn_error *error);

@@ -7,6 +7,7 @@
 #include <coordinator/setup/datasets.h>
 #include <coordinator/setup/messages.h>
 
+#include <stdio.h>
 #include <stdlib.h>
 
 bool template_leaves_standardizing(const struct setup *setup)
@@ -21,11 +22,31 @@ struct nn_digest template_digest(const struct setup *setup)
     return nn_hash128(json, strlen(json));
 }
 
+/* The line that the run wrote, since this release may spell the same schema differently.  NULL: it
+ * cannot be read. */
+static char *read_stored_json(const struct setup *setup)
+{
+    char path[DATASETS_PATH_MAX], *line = NULL;
+    size_t capacity = 0;
+    FILE *file = fopen(datasets_path_beside(setup->path, "preprocessing.json", path), "re");
+
+    if (!file)
+        return NULL;
+    const bool has_line = getline(&line, &capacity, file) > 0;
+    fclose(file);
+    if (!has_line) {
+        free(line);
+        return NULL;
+    }
+    line[strcspn(line, "\r\n")] = '\0';
+    return line;
+}
+
 static int reopen(struct setup *setup, const struct checkpoint_state *saved, struct nn_error *error)
 {
     if (datasets_read_schema(&setup->schema, setup->path, "preprocessing.json", error) < 0)
         return -1;
-    setup->schema_json = nn_schema_json(setup->schema);
+    setup->schema_json = read_stored_json(setup);
     const struct nn_digest digest = template_digest(setup);
 
     if (memcmp(digest.bytes, saved->train.bytes, sizeof digest.bytes) != 0)
