@@ -2,6 +2,7 @@
 /* The rules by which rows are accepted, on generated tables. */
 #include "disk.h"
 #include "nn/data.h"
+#include "nn/internal/schema_settings.h"
 #include "suite.h"
 
 #include <math.h>
@@ -442,6 +443,43 @@ START_TEST(table_rules__a_tab_separates_nothing_in_a_single_column)
 }
 END_TEST
 
+START_TEST(table_rules__the_schema_decides_whether_an_unseen_category_is_marked)
+{
+    static const char rows[] = "age,town,y\n30,,1\n30,Bern,1\n";
+    const struct model model = train_on_towns(false);
+    char *json = nn_schema_json(model.schema);
+    struct nn_schema *old;
+
+    *strstr(json, "marks_unseen") = '_';
+    ck_assert_int_eq(nn_schema_parse(&old, json, strlen(json)), NN_OK);
+    for (int is_old = 0; is_old < 2; is_old++) {
+        for (int is_labelled = 0; is_labelled < 2; is_labelled++) {
+            const struct nn_data_options options = {.input = {(uint32_t)model.inputs, 1, 1}};
+            const uint64_t id = 1;
+            float inputs[INPUTS_MAX];
+            struct nn_data data;
+
+            disk_open();
+            const struct nn_source source = {NN_TABLE, disk_put("t.csv", rows, strlen(rows)),
+                                             is_labelled ? NN_TARGETS : NN_UNLABELLED,
+                                             .columns = "y", .is_test = true};
+            ck_assert_msg(nn_data_load(&data, model.schema, &source, &options, NULL, &error) ==
+                              NN_OK,
+                          "%s", error.text);
+            disk_close();
+            ck_assert_int_eq(nn_dataset_gather(data.samples, &unchanged, &id, 1, inputs, NULL),
+                             NN_OK);
+            ck_assert_float_eq(inputs[model.inputs - 1], is_old ? 0.0f : 1.0f);
+            nn_data_free(&data);
+        }
+        nn_schema_keep_meaning(model.schema, old);
+    }
+    free(json);
+    nn_schema_free(old);
+    nn_schema_free(model.schema);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -454,7 +492,8 @@ int main(void)
         table_rules__a_listed_column_keeps_codes_apart_unless_its_run_began_otherwise,
         table_rules__a_guess_from_the_first_rows_is_checked_against_all,
         table_rules__stray_quotes_are_refused_unless_their_column_had_such_texts,
-        table_rules__a_tab_separates_nothing_in_a_single_column};
+        table_rules__a_tab_separates_nothing_in_a_single_column,
+        table_rules__the_schema_decides_whether_an_unseen_category_is_marked};
 
     return RUN_SUITE("table_rules", tests);
 }

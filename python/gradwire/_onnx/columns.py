@@ -73,9 +73,9 @@ class Columns:
             otherwise = graph.add("Where", graph.add("IsNaN", values), _MISSING, _UNKNOWN, of=np.int64)
             index = graph.add("Where", is_known, graph.add("ArgMax", matches, axis=1), otherwise)
         self._unknown.append(graph.cast(graph.add("Equal", index, _UNKNOWN, of=np.int64), np.int64))
-        if column.get("open"):  # It may be one of the rare categories of training, which were no gaps.
-            return index, graph.add("Equal", index, _MISSING, of=np.int64)
-        return index, graph.add("Less", index, 0, of=np.int64)
+        if column.get("marks_unseen"):
+            return index, graph.add("Less", index, 0, of=np.int64)
+        return index, graph.add("Equal", index, _MISSING, of=np.int64)
 
     def report_unknown(self) -> None:
         """A graph cannot warn as `predict` does, so it counts each row's unknown categories in an output."""

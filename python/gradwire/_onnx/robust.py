@@ -11,7 +11,7 @@ from .graph import Graph
 
 KEYS = {"name", "role", "categories", "range", "sentinel", "log", "bins", "knots", "mark_missing", "common", "open",
         "calendar", "clock", "day_first", "lacks_order", "elapsed", "zone", "unit", "word_scale", "key_words",
-        "zone_months", "zone_name", "spelling", "log_factor", "offset", "limits_distant"}
+        "zone_months", "zone_name", "spelling", "log_factor", "offset", "limits_distant", "marks_unseen"}
 _DISTANT_SPANS = 10  # without "limits_distant", a value so many ranges outside the training range counts as missing
 _LINEAR_MAX = 3  # deviations beyond which a value grows logarithmically
 _DAY_S = 86400

@@ -13,4 +13,7 @@ struct nn_schema_settings {
 
 struct nn_schema_settings nn_schema_settings(const struct nn_schema *schema);
 
+/* Makes a schema that a resumed run has fitted again read unseen categories as `begun` does. */
+void nn_schema_keep_meaning(struct nn_schema *schema, const struct nn_schema *begun);
+
 #endif

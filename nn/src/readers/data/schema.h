@@ -40,6 +40,7 @@ struct schema_column {
 
     /* The rest is for the robust encoding. */
     bool mark_missing, has_sentinel;
+    bool marks_unseen;   /* mark_missing takes an unseen category as missing; not up to 0.10.0 */
     bool limits_distant; /* otherwise a number ten widths outside the range counts as missing */
     float sentinel;
     double offset;     /* is subtracted from a number before it is rounded to a float */

@@ -135,6 +135,7 @@ static json_t *pack_column(const char *name, const struct schema_column *column)
     out = set_flag(out, "elapsed", column->is_elapsed);
     out = set_flag(out, "day_first", column->day_first);
     out = set_flag(out, "lacks_order", column->lacks_order);
+    out = set_flag(out, "marks_unseen", column->marks_unseen);
     return set_flag(out, "mark_missing", column->mark_missing);
 }
 
@@ -253,6 +254,7 @@ static bool unpack_robust(struct schema_column *column, json_t *object)
     column->day_first = day_first;
     column->lacks_order = json_is_true(json_object_get(object, "lacks_order"));
     column->mark_missing = mark_missing;
+    column->marks_unseen = json_is_true(json_object_get(object, "marks_unseen"));
     const bool is_number = column->role == ROLE_NUMBER || column->role == ROLE_ANSWER;
     return (column->log_unit == 0 || (is_number && column->log_unit >= divisor_min)) &&
            (is_number || !column->has_sentinel) && (bins == 0 || schema_is_numeric(column)) &&

@@ -279,9 +279,7 @@ static int recode_categories(struct frame *frame, const struct feature *feature)
     struct frame_column *column = &frame->columns[feature->column];
     struct unknowns *unknowns = &column->unknowns;
     const char *example = "";
-    /* A stopped run must get the samples that it began with, in which these are no gaps. */
-    const bool marks_none = load->schema->is_robust &&
-                            (feature->trained->is_open || load->source->answers != NN_UNLABELLED);
+    const bool marks_none = load->schema->is_robust && !feature->trained->marks_unseen;
 
     if (!map)
         return load_no_memory(load);

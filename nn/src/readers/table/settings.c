@@ -112,6 +112,8 @@ static int apply_setting(const struct frame *frame, enum setting setting, char *
             return load_no_memory(load);
     } else if (setting == SETTING_MARK_MISSING && column->role != ROLE_ANSWER) {
         column->mark_missing = true;
+        /* An unseen category of an open column may be a rare one of training, which was no gap. */
+        column->marks_unseen = column->role == ROLE_CATEGORY && !column->is_open;
     } else {
         return nn_load_fail(load, "column '%.60s' cannot be in data.columns.%s (allowed: %s)", item,
                             keys[setting], allowed[setting]);
