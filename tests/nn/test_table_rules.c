@@ -480,6 +480,27 @@ START_TEST(table_rules__the_schema_decides_whether_an_unseen_category_is_marked)
 }
 END_TEST
 
+START_TEST(table_rules__a_table_that_is_sorted_by_its_label_keeps_its_checks)
+{
+    struct nn_data data;
+
+    add("length,kind,y\n");
+    for (unsigned row = 0; row < ROWS; row++)
+        add("%u.%u,k%u,c%u\n", 1 + row / 30 * 2, row * 7 % 10, row / 30 * 4 + row % 4, row / 30);
+    ck_assert_int_eq(fit(&data, NN_LABELS, (struct nn_data_options){.robust.enabled = true}),
+                     NN_OK);
+    const struct model model = {data.schema, nn_dataset_inputs(data.samples)};
+    for (unsigned fault = 0; fault < 3; fault++) {
+        add("length,kind\n");
+        for (unsigned row = 0; row < 30; row++)
+            add(fault == 1 ? "0.%u%u,%s%u\n" : "%u.%u,%s%u\n", fault ? 1 + row % 4 * 2 : 1,
+                row % 10, fault == 2 ? "" : "k", row % 4);
+        ck_assert_msg(count_rows(model) == (fault ? 0 : 30), "%u: %s", fault, error.text);
+    }
+    nn_data_free(&data);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -493,7 +514,8 @@ int main(void)
         table_rules__a_guess_from_the_first_rows_is_checked_against_all,
         table_rules__stray_quotes_are_refused_unless_their_column_had_such_texts,
         table_rules__a_tab_separates_nothing_in_a_single_column,
-        table_rules__the_schema_decides_whether_an_unseen_category_is_marked};
+        table_rules__the_schema_decides_whether_an_unseen_category_is_marked,
+        table_rules__a_table_that_is_sorted_by_its_label_keeps_its_checks};
 
     return RUN_SUITE("table_rules", tests);
 }

@@ -25,7 +25,7 @@ int nn_unusable_check_unknowns(const struct load *load, const char *name,
     const bool has_no_effect = trained->role == ROLE_CATEGORY && trained->categories.count < 2;
     const bool is_uncounted = trained->is_open && trained->unknown == 0; /* up to 0.10.0 */
     const uint64_t expected =
-        trained->unknown + (trained->drifts ? trained->categories.count / 2 : 0);
+        trained->unknown + (trained->drifts ? trained->categories.count / 3 : 0);
 
     if (unknowns->known > 0 || unknowns->distinct < 2 || unknowns->distinct <= expected ||
         has_no_effect || is_uncounted ||

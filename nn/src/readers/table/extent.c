@@ -18,7 +18,7 @@ struct bounds {
 };
 
 struct tally {
-    struct bounds all, early;     /* early: in the first half of the rows */
+    struct bounds all, early;     /* early: in the first half of the rows of each class */
     uint64_t sizes, exponents;    /* the values but 0, and the sum of their biased exponents */
     uint64_t late, moved, fallen; /* values in the second half; outside `early`; below its sizes */
 };
@@ -82,23 +82,52 @@ static void store(struct schema_column *fitted, const struct tally *tally)
     }
 }
 
+/* Which rows are in the second half of their class, so that a table that is sorted by its label
+ * does not seem to drift.  Rows without a label are one class.  NULL: out of memory. */
+static bool *find_late_rows(const struct frame *frame, const struct selection *selection)
+{
+    const bool has_labels = frame->load->source->answers == NN_LABELS;
+    const size_t label = has_labels ? selection->answers[0] : 0;
+    const size_t classes = has_labels ? frame->columns[label].values.count : 0;
+    int64_t *ahead = calloc(classes + 1, sizeof *ahead); /* rows to come, minus rows passed */
+    bool *is_late = ahead ? calloc(frame->rows + 1, sizeof *is_late) : NULL;
+
+    for (int pass = 0; is_late && pass < 2; pass++) {
+        for (size_t row = 0; row < frame->rows; row++) {
+            const float code = frame->cells[row * frame->width + label];
+            int64_t *own = &ahead[classes == 0 || isnan(code) ? classes : (size_t)code];
+
+            is_late[row] = *own <= 0;
+            *own += pass == 0 ? 1 : -2;
+        }
+    }
+    free(ahead);
+    return is_late;
+}
+
 int nn_extent_fit(const struct frame *frame, const struct selection *selection)
 {
     const size_t count = selection->feature_count;
     const struct feature *features = selection->features;
     struct schema_column *fitted = frame->load->fit->columns;
-    struct tally *tallies = calloc(count + 1, sizeof *tallies);
+    bool *is_late = find_late_rows(frame, selection);
+    struct tally *tallies = is_late ? calloc(count + 1, sizeof *tallies) : NULL;
 
-    if (!tallies)
+    if (!tallies) {
+        free(is_late);
         return load_no_memory(frame->load);
+    }
     for (size_t i = 0; i < count; i++)
         tallies[i].all = (struct bounds){INFINITY, -INFINITY, INFINITY};
-    for (size_t row = 0; row < frame->rows; row++) {
-        for (size_t i = 0; row == frame->rows / 2 && i < count; i++)
-            tallies[i].early = tallies[i].all;
+    for (int half = 0; half < 2; half++) {
         for (size_t i = 0; i < count; i++)
-            add_value(&tallies[i], value_at(frame, &features[i], row), row >= frame->rows / 2);
+            tallies[i].early = tallies[i].all;
+        for (size_t row = 0; row < frame->rows; row++) {
+            for (size_t i = 0; is_late[row] == half && i < count; i++)
+                add_value(&tallies[i], value_at(frame, &features[i], row), is_late[row]);
+        }
     }
+    free(is_late);
     for (size_t i = 0; i < count; i++) {
         if (frame->columns[features[i].column].type != COLUMN_SKIPPED)
             store(&fitted[features[i].column], &tallies[i]);
