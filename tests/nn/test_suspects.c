@@ -5,7 +5,7 @@
 #include <math.h>
 #include <string.h>
 
-enum { ROWS = NN_SUSPECTS_ROWS, COLS_MAX = 24 };
+enum { ROWS = NN_SUSPECTS_ROWS, COLS_MAX = 68 };
 
 enum others { EMBEDDING, MEASUREMENTS, COUNTS, MIXED };
 
@@ -52,14 +52,15 @@ static void check_name(const char *name, char expected)
 
     for (size_t i = 0; i < sizeof columns / sizeof *columns; i++)
         for (enum others others = EMBEDDING; others <= MIXED; others++)
-            for (size_t cols = 2; cols <= COLS_MAX; cols += 11)
+            for (size_t cols = 2; cols <= COLS_MAX; cols += cols < 24 ? 11 : 44)
                 ck_assert_msg(verdict(name, columns[i], others, cols) == expected, "%s", name);
 }
 
 START_TEST(suspects__a_name_decides_whatever_the_columns_hold)
 {
     const char *const labels[] = {"label",      "Labels",     "CLASS",        " target ",
-                                  "true_label", "classLabel", "meta.cluster", "TRUE LABEL"};
+                                  "true_label", "classLabel", "meta.cluster", "TRUE LABEL",
+                                  "class.",     "Cluster#",   "label (0/1)",  "(label)"};
     const char *const amounts[] = {"age", "Population", "word_count", "medianIncome"};
 
     for (size_t i = 0; i < sizeof labels / sizeof *labels; i++)
@@ -104,6 +105,7 @@ START_TEST(suspects__row_numbers_and_integers_beside_vectors_are_found)
         ck_assert_int_eq(verdict(NULL, large, others, 20), NN_SUSPECT_IDS);
     ck_assert_int_eq(verdict("sku", large, EMBEDDING, 9), NN_SUSPECT_IDS);
     ck_assert_int_eq(verdict(NULL, classes, EMBEDDING, 20), NN_SUSPECT_IDS);
+    ck_assert_int_eq(verdict(NULL, classes, MEASUREMENTS, COLS_MAX), NN_SUSPECT_IDS);
 }
 END_TEST
 

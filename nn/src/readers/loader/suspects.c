@@ -9,6 +9,7 @@ enum {
     TELLING_ROWS = 10, /* in fewer, any column of integers may be distinct */
     SERIES_LEN = 2,    /* a count and one value are a series or a histogram */
     LONG_LEN = 16,
+    WIDE_LEN = 64, /* so many fractions are an embedding, whatever their scales */
     SHORT_EMBEDDING_LEN = 8,
     RARE_COLUMNS = 4,
     LARGER_FACTOR = 4,
@@ -18,6 +19,7 @@ enum {
     YEAR_MAX = 2100
 };
 
+static const char punctuation[] = " \t!\"#$%&'()*+,-./:;<=>?@[\\]^_`{|}~";
 static const char label_words[] = "label labels class classes target targets cluster category";
 static const char amount_words[] =
     "age ages population populations pop count counts total amount quantity price income salary";
@@ -55,15 +57,25 @@ static bool is_listed(const char *word, size_t len, const char *list)
     return false;
 }
 
+/* The length without punctuation at the end, and without a remark as in `label (0/1)`. */
+static size_t bare_len(const char *name)
+{
+    const char *opening = strrchr(name, '('), *closing = opening ? strchr(opening, ')') : NULL;
+    const bool has_remark = closing && opening > name && !closing[strspn(closing, punctuation)];
+    size_t end = has_remark ? (size_t)(opening - name) : strlen(name);
+
+    while (end > 0 && strchr(punctuation, name[end - 1]))
+        end--;
+    return end;
+}
+
 /* The last word says what a column is: `true_label` and `classLabel` are labels, but `class_size`
  * is not.  A number after it makes the column one of many, as `label_3` is among probabilities. */
 static bool ends_in(const char *name, const char *words)
 {
-    size_t end = strlen(name);
-
-    while (end > 0 && strchr(" _", name[end - 1]))
-        end--;
+    const size_t end = bare_len(name);
     size_t start = end;
+
     while (start > 0 && is_lower(name[start - 1]))
         start--;
     if (start < end && start > 0 && is_upper(name[start - 1]))
@@ -137,7 +149,8 @@ static bool looks_like_ids(const struct sample *sample, size_t col)
 
     if (sample->rows < 2 || !is_whole(sample, col) || magnitude(sample, col) <= 1)
         return false;
-    if (is_long && is_rare && (has_one_scale || sample->rows < TELLING_ROWS))
+    if (is_long && is_rare &&
+        (has_one_scale || sample->cols >= WIDE_LEN || sample->rows < TELLING_ROWS))
         return true;
     if (!is_outer || sample->rows < TELLING_ROWS || sample->cols <= SERIES_LEN)
         return false;
