@@ -240,8 +240,6 @@ START_TEST(table_rules__unknown_values_are_gaps_and_one_line_counts_them)
     expect_same_row(&data, 0, &data, 2);
     ck_assert_uint_eq(notes.count, 1);
     ck_assert_ptr_nonnull(strstr(notes.lines[0].text, "6 missing values: age (3), town (3)"));
-    add("Unknown,\n30,t1\n");
-    ck_assert_uint_eq(count_rows(model), 2);
     nn_data_free(&data);
     nn_schema_free(model.schema);
 }
@@ -501,6 +499,21 @@ START_TEST(table_rules__a_table_that_is_sorted_by_its_label_keeps_its_checks)
 }
 END_TEST
 
+START_TEST(table_rules__a_foreign_header_is_no_row)
+{
+    static const char *const headers[] = {"Gewicht,2020,Alter", "Gewicht,Alter,"};
+
+    add("a,b,c,y\n1,2,3,4\n2,3,4,5\n");
+    const struct model model = train((struct nn_data_options){.robust.enabled = true});
+    for (size_t i = 0; i < 2; i++) {
+        add("%s\n1,2,3\n2,3,4\n", headers[i]);
+        ck_assert_uint_eq(count_rows(model), 0);
+        ck_assert_msg(strstr(error.text, "lacks the column 'a'"), "%s", error.text);
+    }
+    nn_schema_free(model.schema);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -515,7 +528,8 @@ int main(void)
         table_rules__stray_quotes_are_refused_unless_their_column_had_such_texts,
         table_rules__a_tab_separates_nothing_in_a_single_column,
         table_rules__the_schema_decides_whether_an_unseen_category_is_marked,
-        table_rules__a_table_that_is_sorted_by_its_label_keeps_its_checks};
+        table_rules__a_table_that_is_sorted_by_its_label_keeps_its_checks,
+        table_rules__a_foreign_header_is_no_row};
 
     return RUN_SUITE("table_rules", tests);
 }

@@ -168,17 +168,16 @@ static bool is_numbered_header(const struct load *load, const struct evidence *e
            evidence->integers == 0;
 }
 
-/* For a trained model a word among numbers is a missing value, so that alone makes no header.  A
- * header would have no number, gap or category. */
+/* For a model that was trained without a header, a word among numbers is a missing value, so that
+ * alone makes no header.  A header would have no number, gap or category. */
 static bool is_trained_row(const struct load *load, const struct record *first,
                            const struct evidence *evidence)
 {
     const struct nn_schema *schema = load->schema;
     const bool has_gap = first->used < first->count && first->used < schema_feature_columns(schema);
 
-    return schema->names.count > 0 && evidence->text > 0 &&
-           (evidence->numbers > evidence->sequence || has_gap ||
-            (evidence->recurs && !schema->has_header));
+    return schema->names.count > 0 && !schema->has_header && evidence->text > 0 &&
+           (evidence->numbers > evidence->sequence || has_gap || evidence->recurs);
 }
 
 static bool is_header(const struct load *load, const struct record *first,
