@@ -514,6 +514,17 @@ START_TEST(table_rules__a_foreign_header_is_no_row)
 }
 END_TEST
 
+START_TEST(table_rules__a_new_unit_is_refused_in_any_row)
+{
+    const struct model model = train_on_towns(false);
+
+    add("age,town\n30,t1\n$31,t1\n12%%,t2\n");
+    ck_assert_uint_eq(count_rows(model), 0);
+    ck_assert_ptr_nonnull(strstr(error.text, "has the unit %"));
+    nn_schema_free(model.schema);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -529,7 +540,8 @@ int main(void)
         table_rules__a_tab_separates_nothing_in_a_single_column,
         table_rules__the_schema_decides_whether_an_unseen_category_is_marked,
         table_rules__a_table_that_is_sorted_by_its_label_keeps_its_checks,
-        table_rules__a_foreign_header_is_no_row};
+        table_rules__a_foreign_header_is_no_row,
+        table_rules__a_new_unit_is_refused_in_any_row};
 
     return RUN_SUITE("table_rules", tests);
 }

@@ -316,13 +316,12 @@ static int recode_categories(struct frame *frame, const struct feature *feature)
 
 /* A workbook or data frame holds 12% as 0.12 and money as a plain number, so a lack of a sign is no
  * contradiction. */
-static int check_symbol(const struct frame *frame, const struct feature *feature)
+static int check_symbol(const struct frame *frame, const struct feature *feature,
+                        const char *symbol)
 {
     const struct schema_column *trained = feature->trained;
-    const char *symbol = frame->columns[feature->column].symbol;
 
-    if (!symbol || !trained || strcmp(symbol, trained->unit) == 0 ||
-        strstr(trained->symbols, symbol))
+    if (!trained || strcmp(symbol, trained->unit) == 0 || strstr(trained->symbols, symbol))
         return NN_OK;
     const bool had_no_fractions =
         trained->has_range && nn_schema_undo_log(trained, trained->high) > 2;
@@ -388,8 +387,12 @@ static int check_units(const struct frame *frame, const struct selection *select
 {
     int err = NN_OK;
 
-    for (size_t i = 0; !err && i < selection->feature_count; i++)
-        err = check_symbol(frame, &selection->features[i]);
+    for (size_t i = 0; !err && i < selection->feature_count; i++) {
+        const char *rest = frame->columns[selection->features[i].column].symbols, *symbol;
+
+        for (; !err && (symbol = nn_cell_symbol(nn_cell_of(rest))); rest += strlen(symbol))
+            err = check_symbol(frame, &selection->features[i], symbol);
+    }
     if (!err && frame->origin.format == ORIGIN_WORKBOOK)
         err = check_durations(frame, selection, inputs);
     return err;
