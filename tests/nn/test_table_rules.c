@@ -374,6 +374,9 @@ START_TEST(table_rules__a_listed_column_keeps_codes_apart_unless_its_run_began_o
         options.accepts_unusable = true;
         options.input = (struct nn_shape){3, 1, 1};
         add("%s", table);
+        ck_assert_int_eq(fit(&(struct nn_data){.schema = NULL}, NN_TARGETS, options), NN_EFORMAT);
+        options.accepts_renamed = true;
+        add("%s", table);
         model = train(options);
         nn_schema_free(model.schema);
     }

@@ -199,7 +199,9 @@ struct nn_data_options {
     /* For test data and new samples, which are refused if a column was recoded, if their
      * units or types contradict the schema, or if their columns have other names. */
     bool accepts_unusable; /* the first two only get a warning */
-    bool accepts_renamed;  /* such columns are matched by position, with a warning */
+    /* Such columns are matched by position, with a warning.  This is for a run that has begun, so a
+     * table that does not suit the model is also read as 0.10.0 read it. */
+    bool accepts_renamed;
 
     /* A robust encoding that is fitted takes the median for a number ten widths outside its range.
      */

@@ -259,7 +259,7 @@ int nn_data_fit(struct nn_data *out, const struct nn_source *source,
 
     load.notes = notes;
     const int err = fit(out, load);
-    if (err != NN_EFORMAT || !options->accepts_unusable || source->format != NN_TABLE)
+    if (err != NN_EFORMAT || !options->accepts_renamed || source->format != NN_TABLE)
         return err;
     /* The model of a run that has begun may have the inputs that an earlier release gave it. */
     load.reads_as_before = true;
