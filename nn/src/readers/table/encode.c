@@ -99,9 +99,20 @@ static bool has_second_header(const struct frame *frame)
     return words > 1 && frame->header.present;
 }
 
-/* Makes gaps of the words in a numeric column.  Of those that the model would learn from there may
- * be only a few.  What remains is left to nn_encode_check_cells.  trained NULL: it is a target. */
-static int take_words(struct frame *frame, size_t idx, const struct schema_column *trained)
+/* A numeric column whose words become gaps. */
+struct wordy_column {
+    size_t idx;
+    const struct schema_column *trained; /* NULL: it is a target */
+    struct names seen;
+    bool takes_booleans;
+    bool has_other_unit; /* in the row `other_unit_row`, where its reading ends */
+    size_t other_unit_row;
+};
+
+/* Of the words that the model would learn from there may be only a few.  false: the column has none
+ * to take. */
+static bool open_wordy(struct wordy_column *out, struct frame *frame, size_t idx,
+                       const struct schema_column *trained)
 {
     const struct load *load = frame->load;
     struct frame_column *column = &frame->columns[idx];
@@ -110,43 +121,82 @@ static int take_words(struct frame *frame, size_t idx, const struct schema_colum
     const struct frame_column counts = {
         .numbers = column->numbers + (takes_booleans ? 0 : column->booleans),
         .texts = column->texts + (takes_booleans ? column->booleans : 0)};
-    struct frame_walk walk = nn_frame_walk(frame);
-    struct names seen = {.count = 0};
-    bool is_header = false, has_other_unit = false;
 
     if (column->type != COLUMN_NUMBER ||
         (counts.texts == 0 && !(column->booleans > 0 && column->is_not_binary)) ||
         load->options->refuse_missing || (!load->fit && load->schema->features.count == 0) ||
         (!is_new && (column->malformed > 0 || !nn_frame_has_typos(&counts))))
-        return NN_OK;
-    while (!is_header && !has_other_unit && nn_frame_step(&walk)) {
-        const struct cell cell = nn_frame_cell(frame, &walk.record, idx);
-        float *value = cell_at(frame, walk.row, idx);
+        return false;
+    *out = (struct wordy_column){idx, trained, .takes_booleans = takes_booleans};
+    column->unknowns.known = counts.numbers;
+    return true;
+}
 
-        if (isnan(*value) ? nn_cell_is_missing(cell, load->options->csv.missing, true) ||
-                                nn_cell_is_error(cell, true)
-                          : !takes_booleans || nn_cell_boolean(cell) < 0)
-            continue;
-        *value = NAN;
-        nn_unusable_add(&column->unknowns, &seen, load, trained, cell);
-        is_header = nn_frame_repeats_header(frame, &walk.record) ||
-                    (walk.row == 0 && unusable_is_training(load) && has_second_header(frame));
-        has_other_unit = column->unit[0] && strchr("+-.0123456789", cell.at[0]);
-    }
-    nn_record_close(&walk.record);
-    nn_names_close(&seen);
-    if (is_header) {
-        return nn_frame_fail(
-            frame, walk.row, idx,
-            "is not a number; if its row is a second header, remove that row or see "
-            "data.csv.skip_lines");
-    }
-    column->first_text = walk.row;
-    column->texts = has_other_unit;
+static void close_wordy(struct wordy_column *wordy, struct frame *frame)
+{
+    struct frame_column *column = &frame->columns[wordy->idx];
+
+    nn_names_close(&wordy->seen);
+    column->first_text = wordy->other_unit_row;
+    column->texts = wordy->has_other_unit;
     column->malformed = 0;
     column->booleans = 0;
-    column->unknowns.known = counts.numbers;
-    return NN_OK;
+}
+
+/* false: the cell is no word. */
+static bool take_word(struct wordy_column *wordy, struct frame *frame,
+                      const struct frame_walk *walk)
+{
+    struct frame_column *column = &frame->columns[wordy->idx];
+    float *value = cell_at(frame, walk->row, wordy->idx);
+
+    if (wordy->has_other_unit || !(isnan(*value) || wordy->takes_booleans))
+        return false;
+    const struct cell cell = nn_frame_cell(frame, &walk->record, wordy->idx);
+    if (isnan(*value) ? nn_cell_is_missing(cell, frame->load->options->csv.missing, true) ||
+                            nn_cell_is_error(cell, true)
+                      : nn_cell_boolean(cell) < 0)
+        return false;
+    *value = NAN;
+    nn_unusable_add(&column->unknowns, &wordy->seen, frame->load, wordy->trained, cell);
+    wordy->has_other_unit = column->unit[0] && strchr("+-.0123456789", cell.at[0]);
+    wordy->other_unit_row = walk->row;
+    return true;
+}
+
+/* Makes gaps of the words in numeric columns.  What remains is left to nn_encode_check_cells. */
+static int take_words(struct frame *frame, const struct selection *selection)
+{
+    struct wordy_column *columns =
+        calloc(selection->feature_count + selection->answer_count + 1, sizeof *columns);
+    struct frame_walk walk = nn_frame_walk(frame);
+    size_t count = 0;
+    int err = NN_OK;
+
+    if (!columns)
+        return load_no_memory(frame->load);
+    for (size_t i = 0; i < selection->feature_count; i++)
+        count += open_wordy(&columns[count], frame, selection->features[i].column,
+                            selection->features[i].trained);
+    for (size_t i = 0; i < selection->answer_count; i++)
+        count += open_wordy(&columns[count], frame, selection->answers[i], NULL);
+    while (!err && count > 0 && nn_frame_step(&walk)) {
+        size_t first = NAMES_NONE;
+
+        for (size_t i = count; i-- > 0;)
+            first = take_word(&columns[i], frame, &walk) ? columns[i].idx : first;
+        if (first != NAMES_NONE &&
+            (nn_frame_repeats_header(frame, &walk.record) ||
+             (walk.row == 0 && unusable_is_training(frame->load) && has_second_header(frame))))
+            err = nn_frame_fail(frame, walk.row, first,
+                                "is not a number; if its row is a second header, remove that row "
+                                "or see data.csv.skip_lines");
+    }
+    nn_record_close(&walk.record);
+    for (size_t i = 0; i < count; i++)
+        close_wordy(&columns[i], frame);
+    free(columns);
+    return err;
 }
 
 static int check_answer_varies(const struct frame *frame, size_t idx)
@@ -911,10 +961,8 @@ static int encode_frame(struct nn_dataset *data, struct frame *frame,
 
     data->element = NN_F32;
     data->targets = load->source->answers == NN_TARGETS ? (uint32_t)selection->answer_count : 0;
-    for (size_t i = 0; !err && i < selection->feature_count; i++)
-        err = take_words(frame, selection->features[i].column, selection->features[i].trained);
-    for (size_t i = 0; !err && i < selection->answer_count; i++)
-        err = take_words(frame, selection->answers[i], NULL);
+    if (!err)
+        err = take_words(frame, selection);
     for (size_t i = 0; !err && i < frame->width; i++)
         err = nn_encode_check_cells(frame, i);
     if (!err && load->fit && load_has_ranges(load))
