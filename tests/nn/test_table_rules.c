@@ -528,6 +528,31 @@ START_TEST(table_rules__a_new_unit_is_refused_in_any_row)
 }
 END_TEST
 
+START_TEST(table_rules__training_tells_a_word_from_a_row_of_units_and_keeps_two_classes)
+{
+    static const struct {
+        const char *first, *unit, *labels[2];
+        const char *refusal;
+    } cases[] = {{"-none-,k1,p", " mm", {"p", "q"}, NULL},
+                 {"Unknown,k1,p", "", {"p", "q"}, NULL},
+                 {"kg,name,class", "", {"p", "q"}, "second header"},
+                 {"1,k1,CM", "", {"CM", "Cm"}, "different classes"},
+                 {"1,k1,Yes", "", {"Yes", "yes"}, "different classes"}};
+
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct nn_data data = {.schema = NULL};
+
+        add("w,kind,y\n%s\n", cases[i].first);
+        for (unsigned row = 0; row < ROWS; row++)
+            add("%u.5%s,k%u,%s\n", row % 31, cases[i].unit, row % 3, cases[i].labels[row % 2]);
+        const int err = fit(&data, NN_LABELS, (struct nn_data_options){.robust.enabled = true});
+        ck_assert_msg(cases[i].refusal ? err && strstr(error.text, cases[i].refusal) : !err,
+                      "%zu: %s", i, error.text);
+        nn_data_free(&data);
+    }
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -544,7 +569,8 @@ int main(void)
         table_rules__the_schema_decides_whether_an_unseen_category_is_marked,
         table_rules__a_table_that_is_sorted_by_its_label_keeps_its_checks,
         table_rules__a_foreign_header_is_no_row,
-        table_rules__a_new_unit_is_refused_in_any_row};
+        table_rules__a_new_unit_is_refused_in_any_row,
+        table_rules__training_tells_a_word_from_a_row_of_units_and_keeps_two_classes};
 
     return RUN_SUITE("table_rules", tests);
 }

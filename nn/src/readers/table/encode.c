@@ -84,7 +84,17 @@ static bool has_boolean_words(const struct frame *frame, size_t idx,
     return (trained->low != 0 && trained->low != 1) || (trained->high != 0 && trained->high != 1);
 }
 
-/* Units below the names: the first row has several words among numbers, and no number. */
+static bool is_first_unique(const struct frame *frame, size_t idx)
+{
+    for (size_t row = 1; row < frame->rows; row++) {
+        if (*cell_at(frame, row, idx) == *cell_at(frame, 0, idx))
+            return false;
+    }
+    return !isnan(*cell_at(frame, 0, idx));
+}
+
+/* Units below the names: the first row has no number, and several words among numbers.  A label
+ * that no other row has counts as one of them. */
 static bool has_second_header(const struct frame *frame)
 {
     size_t words = 0;
@@ -95,6 +105,7 @@ static bool has_second_header(const struct frame *frame)
         if (column->type == COLUMN_NUMBER && !isnan(*cell_at(frame, 0, i)))
             return false;
         words += column->type == COLUMN_NUMBER && column->texts > 0 && column->first_text == 0;
+        words += column->type == COLUMN_TEXT && column->is_answer && is_first_unique(frame, i);
     }
     return words > 1 && frame->header.present;
 }
@@ -149,6 +160,7 @@ static bool take_word(struct wordy_column *wordy, struct frame *frame,
 {
     struct frame_column *column = &frame->columns[wordy->idx];
     float *value = cell_at(frame, walk->row, wordy->idx);
+    char text[CELL_TEXT_MAX];
 
     if (wordy->has_other_unit || !(isnan(*value) || wordy->takes_booleans))
         return false;
@@ -159,7 +171,8 @@ static bool take_word(struct wordy_column *wordy, struct frame *frame,
         return false;
     *value = NAN;
     nn_unusable_add(&column->unknowns, &wordy->seen, frame->load, wordy->trained, cell);
-    wordy->has_other_unit = column->unit[0] && strchr("+-.0123456789", cell.at[0]);
+    wordy->has_other_unit = column->unit[0] && strchr("+-.0123456789", cell.at[0]) &&
+                            !nn_frame_is_word(nn_cell_text(cell, text));
     wordy->other_unit_row = walk->row;
     return true;
 }

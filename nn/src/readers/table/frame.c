@@ -1044,7 +1044,7 @@ bool nn_frame_has_typos(const struct frame_column *column)
            (column->texts <= TYPOS_FEW || column->texts * TYPOS_ONE_IN <= column->numbers);
 }
 
-static bool is_word(const char *text)
+bool nn_frame_is_word(const char *text)
 {
     return !strpbrk(text, "0123456789");
 }
@@ -1059,7 +1059,7 @@ static const char *shared_unit(const struct frame_column *column, bool skips_wor
         const char *text = nn_names_at(&column->values, i);
         const struct cell number = {.at = text, .len = strspn(text, NUMBER_BYTES)};
 
-        if (skips_words && is_word(text))
+        if (skips_words && nn_frame_is_word(text))
             continue;
         if (!nn_cell_is_number(number) || (unit && strcmp(unit, text + number.len) != 0))
             return NULL;
@@ -1086,8 +1086,8 @@ bool nn_frame_take_unit(struct frame *frame, size_t idx)
         const float code = frame->cells[row * frame->width + idx];
         const char *text = isnan(code) ? NULL : nn_names_at(&column->values, (size_t)code);
 
-        counts.texts += text && is_word(text);
-        counts.numbers += text && !is_word(text);
+        counts.texts += text && nn_frame_is_word(text);
+        counts.numbers += text && !nn_frame_is_word(text);
         example = example || counts.numbers == 0 ? example : text;
     }
     if (!example || strlen(unit) >= sizeof column->unit ||

@@ -112,6 +112,9 @@ bool nn_frame_is_sorted(const struct frame *frame, size_t column);
 /* Is it a numeric column with a few words or typing errors? */
 bool nn_frame_has_typos(const struct frame_column *column);
 
+/* Has it no digit? */
+bool nn_frame_is_word(const char *text);
+
 /* Is it text only because its numbers end in a unit, as in "39.1 mm"? */
 bool nn_frame_has_units(const struct frame_column *column);
 

@@ -211,10 +211,11 @@ static int merge_labels(struct frame *frame, size_t idx, const struct groups *gr
         const char *key = nn_names_at(&groups->keys, groups->of_value[i]);
         const char *label = nn_names_at(values, i);
         const char *leader = nn_names_at(values, groups->leaders[groups->of_value[i]]);
+        const bool is_symbol =
+            count_letters(key) <= SYMBOL_LETTERS_MAX && !nn_cell_is_in(nn_cell_of(key), "yes\nno");
 
-        if (count_letters(key) <= SYMBOL_LETTERS_MAX &&
-            !nn_cell_is_in(nn_cell_of(key), "yes\nno") &&
-            find_capitals(label) != find_capitals(leader)) {
+        if (groups->keys.count == 1 ? label != leader
+                                    : is_symbol && find_capitals(label) != find_capitals(leader)) {
             return nn_load_fail(frame->load,
                                 "column '%.30s' has the labels '%.30s' and '%.30s'; if they are "
                                 "different classes, set data.csv.check to false, and if they are "
@@ -275,7 +276,10 @@ int nn_spellings_merge(struct frame *frame, size_t idx)
             rows[(size_t)code]++;
     }
     int err = open_groups(&groups, values, rows) ? NN_OK : load_no_memory(frame->load);
-    if (!err && groups.keys.count < values->count && !does_case_matter(&groups, values))
+    const bool leaves_one_class =
+        frame->columns[idx].is_answer && groups.keys.count == 1 && load_refuses_doubts(frame->load);
+    if (!err && groups.keys.count < values->count &&
+        (leaves_one_class || !does_case_matter(&groups, values)))
         err = settle(frame, idx, &groups);
     close_groups(&groups);
     free(rows);
