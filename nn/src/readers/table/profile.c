@@ -249,21 +249,40 @@ static void describe_numbers(struct nn_column *out, const struct frame *frame, s
     out->is_identifier = is_identifier(frame, idx, &numbers);
 }
 
-/* Are most texts among a feature's numbers like the diagnosis V10, and more than typing errors? */
-static bool has_lettered_codes(const struct frame *frame, size_t idx)
+/* Counts the cells like the diagnosis V10 in `count` columns from `first` on. */
+static void count_lettered(const struct frame *frame, size_t first, size_t count, uint64_t *out)
 {
-    const struct frame_column *column = &frame->columns[idx];
     struct frame_walk walk = nn_frame_walk(frame);
-    uint64_t count = 0;
+    bool has_texts = false;
 
-    while (!column->is_answer && nn_frame_step(&walk)) {
-        const struct cell cell = nn_frame_cell(frame, &walk.record, idx);
+    for (size_t i = 0; i < count; i++) {
+        const struct frame_column *column = &frame->columns[first + i];
 
-        count += cell.len > 1 && cell.at[0] >= 'A' && cell.at[0] <= 'Z' && cell.at[1] >= '0' &&
-                 cell.at[1] <= '9';
+        has_texts |= column->numbers > 0 && column->texts >= LETTERED_ROWS_MIN;
+    }
+    while (has_texts && nn_frame_step(&walk)) {
+        for (size_t i = 0; i < count; i++) {
+            const struct cell cell = walk.record.cells[first + i]; /* no number is such a code */
+
+            out[i] += cell.len > 1 && cell.at[0] >= 'A' && cell.at[0] <= 'Z' && cell.at[1] >= '0' &&
+                      cell.at[1] <= '9';
+        }
     }
     nn_record_close(&walk.record);
-    return count >= LETTERED_ROWS_MIN && 2 * count > column->texts;
+}
+
+/* Are most texts among a feature's numbers such codes, and more than typing errors? */
+static bool are_codes(const struct frame_column *column, uint64_t lettered)
+{
+    return !column->is_answer && lettered >= LETTERED_ROWS_MIN && 2 * lettered > column->texts;
+}
+
+static bool has_lettered_codes(const struct frame *frame, size_t idx)
+{
+    uint64_t lettered = 0;
+
+    count_lettered(frame, idx, 1, &lettered);
+    return are_codes(&frame->columns[idx], lettered);
 }
 
 static void describe_text(struct nn_column *out, const struct frame *frame, size_t idx)
@@ -470,22 +489,28 @@ int nn_profile_check_spellings(const struct frame *frame)
  * counted. */
 static int parse(struct frame *frame)
 {
+    uint64_t *lettered = calloc(frame->width + 1, sizeof *lettered);
     bool mixed = false;
 
+    if (!lettered)
+        return load_no_memory(frame->load);
     for (size_t i = 0; i < frame->width; i++)
         frame->columns[i].type = COLUMN_AUTO;
     const int err = nn_frame_parse(frame);
+    if (!err)
+        count_lettered(frame, 0, frame->width, lettered);
     for (size_t i = 0; !err && i < frame->width; i++) {
         struct frame_column *column = &frame->columns[i];
 
         if (column->type == COLUMN_NUMBER && column->texts > column->malformed &&
-            (!nn_frame_has_typos(column) || has_lettered_codes(frame, i))) {
+            (!nn_frame_has_typos(column) || are_codes(column, lettered[i]))) {
             column->type = COLUMN_TEXT;
             mixed = true;
         } else {
             mixed |= nn_frame_take_unit(frame, i);
         }
     }
+    free(lettered);
     return mixed ? nn_frame_parse(frame) : err;
 }
 
