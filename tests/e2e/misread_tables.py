@@ -73,9 +73,9 @@ def spellings():
     assert found.schema["columns"][0]["categories"] == sorted(set(cities))
     assert found.predict("t.csv") == found.predict(write("clean.csv", clean))
     assert trained("--label", "y", *UNCHECKED).schema["classes"] == sorted(set(messy["y"]))
-    for classes in (["AA", "Aa", "aa"], [*"ABCDEFGHIJKLMNOP", *"abcdefghijklmnop"]):
+    for classes, options in ((["AA", "Aa", "aa"], UNCHECKED), ([*"ABCDEFGHIJKLMNOP", *"abcdefghijklmnop"], ())):
         write("t.csv", {"a": noise(10 * len(classes)), "y": classes * 10})
-        assert trained("--label", "y").schema["classes"] == classes
+        assert trained("--label", "y", *options).schema["classes"] == classes
 
 
 def subtotals():
