@@ -448,11 +448,7 @@ START_TEST(table_rules__the_schema_decides_whether_an_unseen_category_is_marked)
 {
     static const char rows[] = "age,town,y\n30,,1\n30,Bern,1\n";
     const struct model model = train_on_towns(false);
-    char *json = nn_schema_json(model.schema);
-    struct nn_schema *old;
 
-    *strstr(json, "marks_unseen") = '_';
-    ck_assert_int_eq(nn_schema_parse(&old, json, strlen(json)), NN_OK);
     for (int is_old = 0; is_old < 2; is_old++) {
         for (int is_labelled = 0; is_labelled < 2; is_labelled++) {
             const struct nn_data_options options = {.input = {(uint32_t)model.inputs, 1, 1}};
@@ -473,10 +469,8 @@ START_TEST(table_rules__the_schema_decides_whether_an_unseen_category_is_marked)
             ck_assert_float_eq(inputs[model.inputs - 1], is_old ? 0.0f : 1.0f);
             nn_data_free(&data);
         }
-        nn_schema_keep_meaning(model.schema, old);
+        nn_schema_unmark_unseen(model.schema);
     }
-    free(json);
-    nn_schema_free(old);
     nn_schema_free(model.schema);
 }
 END_TEST

@@ -13,7 +13,7 @@ struct nn_schema_settings {
 
 struct nn_schema_settings nn_schema_settings(const struct nn_schema *schema);
 
-/* Makes a schema that a resumed run has fitted again read unseen categories as `begun` does. */
-void nn_schema_keep_meaning(struct nn_schema *schema, const struct nn_schema *begun);
+/* As up to 0.10.0, an unseen category then leaves the input of mark_missing at 0. */
+void nn_schema_unmark_unseen(struct nn_schema *schema);
 
 #endif

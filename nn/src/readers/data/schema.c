@@ -156,10 +156,10 @@ struct nn_schema_settings nn_schema_settings(const struct nn_schema *schema)
         schema->is_robust, scales_features || schema->targets.count > 0, schema->pixels};
 }
 
-void nn_schema_keep_meaning(struct nn_schema *schema, const struct nn_schema *begun)
+void nn_schema_unmark_unseen(struct nn_schema *schema)
 {
-    for (size_t i = 0; i < schema->names.count && i < begun->names.count; i++)
-        schema->columns[i].marks_unseen &= begun->columns[i].marks_unseen;
+    for (size_t i = 0; i < schema->names.count; i++)
+        schema->columns[i].marks_unseen = false;
 }
 
 struct nn_split nn_schema_split(const struct nn_schema *schema)
