@@ -41,11 +41,6 @@ static bool is_same(const char *a, const char *b)
     return strcmp(a, b) == 0;
 }
 
-static const char *file_at(const struct ledger *ledger, enum ledger_place place)
-{
-    return place == LEDGER_BESIDE ? ledger->base_name : ledger->real_path;
-}
-
 static void weigh_group(struct review *review, const struct site_line *line, int match)
 {
     if (match >= MATCH_FILE && !review->bound[0])
@@ -76,7 +71,7 @@ static void on_line(void *context, const struct site_line *line)
     const bool has_dataset =
         line->dataset[0] ? is_same(line->dataset, review->dataset) : !review->has_state_sums;
     const int of_data = MATCH_ROWS * is_same(line->rows, ledger->all_rows) +
-                        MATCH_FILE * is_same(line->file, file_at(ledger, review->place));
+                        MATCH_FILE * is_same(line->file, ledger->files[review->place]);
     const bool has_name = is_same(line->site, review->name);
     const int match = of_data + MATCH_NAME * has_name + MATCH_DATASET * has_dataset;
     const bool is_neighbour = (review->place != LEDGER_STATE && ledger->offers->has_node_name) ||
@@ -193,24 +188,62 @@ static int review_records(struct review *review)
     return review->has_sums && !review->is_allowed ? ask_for_consent(review) : 0;
 }
 
+/* The record is in the directory that ends at `base`, and knows the file by the rest of `path`. */
+static void place_record(struct ledger *ledger, enum ledger_place place, const char *path,
+                         const char *base)
+{
+    site_record_hash(base, strlen(base), ledger->files[place]);
+    text_format(ledger->paths[place], STATE_PATH_MAX, "%.*s/" SITE_RECORD_FILE, (int)(base - path),
+                path);
+}
+
+/* If the offered path is a link, sets `link` to it with its directory resolved, and else to "". */
+static int find_link(struct ledger *ledger, const char *offered, char link[STATE_PATH_MAX])
+{
+    char path[STATE_PATH_MAX], dir[STATE_PATH_MAX];
+    struct stat info;
+
+    link[0] = '\0';
+    text_format(path, sizeof path, "%s", offered);
+    /* The system would follow the link in "current/" and "current/.". */
+    for (size_t len = strlen(path); len > 1; path[--len] = '\0') {
+        if (path[len - 1] != '/' && !is_same(path + len - 2, "/."))
+            break;
+    }
+    if (lstat(path, &info) < 0)
+        return fail_at(ledger, offered);
+    if (!S_ISLNK(info.st_mode))
+        return 0;
+    const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;
+
+    text_format(dir, sizeof dir, "%.*s.", (int)(name - path), path);
+    if (!realpath(dir, link))
+        return fail_at(ledger, offered);
+    text_append(link, STATE_PATH_MAX, "%s%s", is_same(link, "/") ? "" : "/", name);
+    return 0;
+}
+
 /* An image folder has the record inside, since it may be all that a container has mounted.  For
  * that reason, there is no lasting place beside a file that is mounted alone. */
 static int find_records(struct ledger *ledger, const char *offered)
 {
     const char *named = ledger->offers->record_dir;
-    char real[STATE_PATH_MAX], dir[STATE_PATH_MAX];
+    char real[STATE_PATH_MAX], link[STATE_PATH_MAX], dir[STATE_PATH_MAX];
     struct statx info;
 
     if (!realpath(offered, real) || statx(AT_FDCWD, real, 0, STATX_TYPE, &info) < 0)
         return fail_at(ledger, offered);
+    if (find_link(ledger, offered, link) < 0)
+        return -1;
     const bool is_folder = S_ISDIR(info.stx_mode);
     const char *base = is_folder ? real + strlen(real) : strrchr(real, '/');
 
-    site_record_hash(real, strlen(real), ledger->real_path);
-    site_record_hash(base, strlen(base), ledger->base_name);
+    site_record_hash(real, strlen(real), ledger->files[LEDGER_STATE]);
+    memcpy(ledger->files[LEDGER_NAMED], ledger->files[LEDGER_STATE], SITE_HASH_MAX);
     state_dir_path("sums", "", ledger->paths[LEDGER_STATE]);
-    text_format(ledger->paths[LEDGER_BESIDE], STATE_PATH_MAX, "%.*s/" SITE_RECORD_FILE,
-                (int)(base - real), real);
+    place_record(ledger, link[0] ? LEDGER_TARGET : LEDGER_BESIDE, real, base);
+    if (link[0])
+        place_record(ledger, LEDGER_BESIDE, link, strrchr(link, '/'));
     if (named && !realpath(named, real))
         return fail_at(ledger, named);
     if (named)
@@ -246,7 +279,7 @@ static int add_lines(const struct review *review, enum ledger_place place)
 {
     struct ledger *ledger = review->ledger;
     struct nn_error *error = &ledger->error;
-    struct site_line line = {SITE_LINE_SUM,   ledger->all_rows, file_at(ledger, place), review->run,
+    struct site_line line = {SITE_LINE_SUM,   ledger->all_rows, ledger->files[place], review->run,
                              review->dataset, review->name,     review->bound};
 
     if (review->has_line[place])
@@ -274,6 +307,9 @@ int ledger_record(struct ledger *ledger, const struct offer *offer, const char *
     ledger->is_recorded = review_records(&review) == 0 &&
                           add_lines(&review, lasting_place(ledger)) == 0 &&
                           add_lines(&review, LEDGER_STATE) == 0;
+    /* This copy serves a later offer without the link.  The target may well be read-only. */
+    if (ledger->is_recorded && ledger->paths[LEDGER_TARGET][0] && !ledger->offers->record_dir)
+        (void)add_lines(&review, LEDGER_TARGET);
     close(lock);
     return ledger->is_recorded ? 0 : -1;
 }

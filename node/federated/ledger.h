@@ -17,7 +17,13 @@
 #include <node/federated/site_record.h>
 #include <node/federated/state_dir.h>
 
-enum ledger_place { LEDGER_STATE, LEDGER_BESIDE, LEDGER_NAMED /* by --record */, LEDGER_PLACES };
+enum ledger_place {
+    LEDGER_STATE,
+    LEDGER_BESIDE, /* the path as it is offered, which stays when a link is pointed elsewhere */
+    LEDGER_TARGET, /* beside the target, if that path is a link */
+    LEDGER_NAMED,  /* by --record */
+    LEDGER_PLACES
+};
 
 struct ledger {
     /* The caller sets these.  The hashes differ only if a seed holds rows out: the first then also
@@ -26,8 +32,8 @@ struct ledger {
     uint64_t run_id;
 
     const struct offers *offers;
-    char paths[LEDGER_PLACES][STATE_PATH_MAX];               /* of the records; "": there is none */
-    char real_path[SITE_HASH_MAX], base_name[SITE_HASH_MAX]; /* hashes, of the offered file */
+    char paths[LEDGER_PLACES][STATE_PATH_MAX]; /* of the records; "": there is none */
+    char files[LEDGER_PLACES][SITE_HASH_MAX];  /* the hash that names the offered file in each */
     char group_path[STATE_PATH_MAX]; /* of the record that binds the rows; "": none does */
     bool is_recorded;
 
