@@ -356,6 +356,12 @@ static void suit_batch_norm(struct learner *learner)
                       "should adjust train.batch or train.leaf");
 }
 
+/* The weights of the classes follow the frozen tensors. */
+static bool weighs_classes(const struct nn_model *model)
+{
+    return nn_model_constants(model) > nn_model_frozen(model);
+}
+
 /* The node is the only worker of a `local` run that averages once per epoch. */
 static int plan_rounds(struct learner *learner)
 {
@@ -381,6 +387,10 @@ static int plan_rounds(struct learner *learner)
                       "train.batch is %u, and so small a batch could be singled out "
                       "(allowed: at least %d, unless the site chooses --require-secure 1)",
                       welcome->batch, FEDERATED_SAMPLES_MIN);
+    }
+    if (has_ledger(learner) && weighs_classes(engine->model) && !learner->settings.has_old_rules) {
+        return refuse(learner, "train.class_weights could single out the rows of a rare class "
+                               "(allowed: none, unless the site chooses --require-secure 1)");
     }
     welcome->train = describe(engine->train);
     welcome->test = describe(engine->test);
