@@ -223,6 +223,20 @@ static int find_link(struct ledger *ledger, const char *offered, char link[STATE
     return 0;
 }
 
+static int check_writable(struct ledger *ledger)
+{
+    const char *path = ledger->paths[lasting_place(ledger)];
+
+    if (access(path, R_OK) < 0 || access(path, W_OK) == 0) /* reading reports the former */
+        return 0;
+    fail_at(ledger, path);
+    text_append(ledger->error.text, sizeof ledger->error.text,
+                "; use chown or chmod so that this user can write it%s",
+                ledger->offers->record_dir ? ""
+                                           : ", or name a lasting directory with --record DIR");
+    return -1;
+}
+
 /* An image folder has the record inside, since it may be all that a container has mounted.  For
  * that reason, there is no lasting place beside a file that is mounted alone. */
 static int find_records(struct ledger *ledger, const char *offered)
@@ -253,7 +267,7 @@ static int find_records(struct ledger *ledger, const char *offered)
         !named && !is_folder && (info.stx_attributes & STATX_ATTR_MOUNT_ROOT);
 
     if (!is_mounted_alone && access(dir, W_OK | X_OK) == 0)
-        return 0;
+        return check_writable(ledger);
     text_format(ledger->error.text, sizeof ledger->error.text,
                 "a site must keep a record beside its data, or in a lasting directory that its "
                 "owner names with --record DIR; %s: %s",
@@ -310,6 +324,10 @@ int ledger_record(struct ledger *ledger, const struct offer *offer, const char *
     /* This copy serves a later offer without the link.  The target may well be read-only. */
     if (ledger->is_recorded && ledger->paths[LEDGER_TARGET][0] && !ledger->offers->record_dir)
         (void)add_lines(&review, LEDGER_TARGET);
+    for (enum ledger_place place = LEDGER_BESIDE; place <= LEDGER_TARGET; place++) {
+        if (ledger->is_recorded && !ledger->offers->record_dir)
+            site_record_share(ledger->paths[place], offer->files[BODY_TRAIN].samples);
+    }
     close(lock);
     return ledger->is_recorded ? 0 : -1;
 }

@@ -5,13 +5,17 @@
 #include <node/federated/state_dir.h>
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 enum { LINE_MAX_LEN = 32 + 3 * SITE_HASH_MAX + 2 * BODY_NAME_MAX + FEDERATED_GROUP_MAX };
 
 static const char damaged[] = "damaged; restore it from the site's other record";
+static const char unreadable[] =
+    "Permission denied; use chown or chmod so that this user can read it, and do not delete it";
 
 void site_record_hash(const void *bytes, size_t len, char out[SITE_HASH_MAX])
 {
@@ -86,7 +90,9 @@ int site_record_read(const char *path, const char *old_file, struct site_record_
                      char *why, size_t cap)
 {
     FILE *file = fopen(path, "re");
-    const char *problem = file || errno == ENOENT ? NULL : strerror(errno);
+    const char *problem = file || errno == ENOENT ? NULL
+                          : errno == EACCES       ? unreadable
+                                                  : strerror(errno);
     char text[LINE_MAX_LEN];
     struct site_line line;
 
@@ -102,6 +108,27 @@ int site_record_read(const char *path, const char *old_file, struct site_record_
     if (problem)
         text_format(why, cap, "%s: %s", path, problem);
     return problem ? -1 : 0;
+}
+
+void site_record_share(const char *path, const char *data)
+{
+    const int fd = open(path, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
+    struct stat record, model;
+
+    if (fd < 0)
+        return;
+    const bool is_private = fstat(fd, &record) == 0 && record.st_uid == geteuid() &&
+                            record.st_nlink == 1 && !(record.st_mode & (S_IRWXG | S_IRWXO));
+
+    if (is_private && stat(data, &model) == 0) {
+        const bool has_group =
+            fchown(fd, model.st_uid, model.st_gid) == 0 || fchown(fd, (uid_t)-1, model.st_gid) == 0;
+        /* To the data, the members of a different group are others. */
+        const bool group_reads = model.st_mode & (has_group ? S_IRGRP : S_IROTH);
+
+        fchmod(fd, S_IRUSR | S_IWUSR | (group_reads ? S_IRGRP : 0) | (model.st_mode & S_IROTH));
+    }
+    close(fd);
 }
 
 int site_record_add(const char *path, const struct site_line *line, char *why, size_t cap)

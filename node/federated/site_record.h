@@ -46,6 +46,10 @@ struct site_record_reader {
 int site_record_read(const char *path, const char *old_file, struct site_record_reader reader,
                      char *why, size_t cap);
 
+/* Gives a record that is still private the owner, the group and the read permissions of the file
+ * `data`, as far as this user may. */
+void site_record_share(const char *path, const char *data);
+
 /* Returns once the line is on disk. */
 int site_record_add(const char *path, const struct site_line *line, char *why, size_t cap);
 
