@@ -27,6 +27,17 @@ static uint64_t number_value(double number)
     return sort_key_of(rounded) + ((uint64_t)(int64_t)rest << 32);
 }
 
+/* A cell such as 03/04/2021 does not tell the day from the month, so their order never counts. */
+static uint64_t date_value(struct date date)
+{
+    const struct calendar calendar = nn_date_calendar(date.day);
+    const int32_t low = calendar.day < calendar.month ? calendar.day : calendar.month;
+    const int32_t high = calendar.day + calendar.month - low;
+    const int32_t parts[] = {calendar.year, low, high, date.second, date.zone};
+
+    return nn_hash64(parts, sizeof parts);
+}
+
 uint64_t nn_site_cell(struct cell cell, char decimal)
 {
     char text[CELL_TEXT_MAX];
@@ -37,8 +48,8 @@ uint64_t nn_site_cell(struct cell cell, char decimal)
         return number_value(number);
     if (nn_cell_boolean(cell) >= 0)
         return number_value(nn_cell_boolean(cell));
-    if (nn_date_parse(cell, true, &date) && !date.needs_order)
-        return nn_hash64((int32_t[]){date.day, date.second, date.zone}, 3 * sizeof(int32_t));
+    if (nn_date_parse(cell, true, &date) || nn_date_parse(cell, false, &date))
+        return date_value(date);
     nn_cell_text(cell, text);
     return nn_hash64(text, strlen(text));
 }
