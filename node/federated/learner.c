@@ -333,27 +333,39 @@ static void note(struct learner *learner, const char *text)
 static bool has_leaf_of_one(const struct schedule *schedule)
 {
     const uint64_t batches = schedule_epoch_batches(schedule);
-    const uint64_t shortest = schedule->samples / batches;
-    const uint64_t longest = shortest + (schedule->samples % batches > 0);
+    const uint64_t used = schedule->drop_last ? batches * schedule->batch : schedule->samples;
+    const uint64_t shortest = used / batches, longest = shortest + (used % batches > 0);
 
     return shortest % schedule->leaf == 1 || longest % schedule->leaf == 1;
 }
 
 /* batch_norm erases a leaf of one sample.  A pooled run then drops the last batch, but a site takes
- * smaller leaves: sums with and without a few dropped rows would reveal them. */
+ * smaller leaves: sums with and without a few dropped rows would reveal them.  Old rules drop
+ * it too, unless the run lists train.drop_last. */
 static void suit_batch_norm(struct learner *learner)
 {
     struct schedule *schedule = &learner->engine.schedule, smaller = *schedule;
 
     if (!loading_normalizes_vectors(learner->engine.model) || !has_leaf_of_one(schedule))
         return;
-    while (smaller.leaf > 2 && has_leaf_of_one(&smaller))
+    const bool has_old_rules = learner->settings.has_old_rules;
+
+    if (has_old_rules && !has_setting(learner, " train.drop_last="))
+        smaller.drop_last = schedule->samples >= schedule->batch;
+    while (!has_old_rules && smaller.leaf > 2 && has_leaf_of_one(&smaller))
         smaller.leaf--;
     if (!has_leaf_of_one(&smaller))
         *schedule = smaller;
     else
         note(learner, "some batches end in a leaf of one sample, which batch_norm erases; the run "
                       "should adjust train.batch or train.leaf");
+}
+
+static bool drops_last(const struct learner *learner, uint64_t samples)
+{
+    const struct body_welcome *welcome = &learner->engine.welcome;
+
+    return learner->settings.has_old_rules && welcome->drop_last && samples >= welcome->batch;
 }
 
 /* The weights of the classes follow the frozen tensors. */
@@ -399,6 +411,7 @@ static int plan_rounds(struct learner *learner)
                           .batch = welcome->batch,
                           .leaf = welcome->leaf < samples ? welcome->leaf : (uint32_t)samples,
                           .epochs = welcome->epochs * learner->settings.local_epochs,
+                          .drop_last = drops_last(learner, samples),
                           .workers = 1};
     suit_batch_norm(learner);
     schedule->sync_every = (uint32_t)schedule_epoch_batches(schedule);
@@ -444,7 +457,7 @@ static struct replica_config replica_config_of(const struct learner *learner)
     /* local_round takes the steps, so the replica only computes the gradients of batches. */
     config.leaves.schedule.batch = schedule_gradient_max(&engine->schedule);
     config.leaves.schedule.workers = 0;
-    if (has_ledger(learner))
+    if (has_ledger(learner) && !learner->settings.has_old_rules)
         config.leaves.seed = private_seed(learner);
     config.leaves.normalize.scale =
         loading_scale(engine->welcome.scale, nn_dataset_element(engine->train));
@@ -699,7 +712,8 @@ int learner_preprocess(struct learner *learner, const char *schema, size_t len)
 static uint64_t round_steps(const struct learner *learner, const struct federated_plan *plan)
 {
     const struct schedule largest = {.samples = plan->samples_max,
-                                     .batch = learner->engine.welcome.batch};
+                                     .batch = learner->engine.welcome.batch,
+                                     .drop_last = drops_last(learner, plan->samples_max)};
 
     return schedule_epoch_batches(&largest) * learner->settings.local_epochs;
 }
