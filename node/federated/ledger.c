@@ -28,7 +28,7 @@ struct review {
 
     bool has_sums, is_allowed;
     bool has_line[LEDGER_PLACES]; /* that ledger_record would add */
-    bool has_state_sums;
+    bool has_state_sums, has_old_sums;
     int match; /* of the best line */
     bool is_ambiguous;
     char site[BODY_NAME_MAX], group[FEDERATED_GROUP_MAX];
@@ -80,6 +80,7 @@ static void on_line(void *context, const struct site_line *line)
     if (is_neighbour && !of_data && !has_name)
         return;
     review->has_sums = true;
+    review->has_old_sums |= !line->dataset[0];
     review->has_state_sums |= review->place == LEDGER_STATE && line->dataset[0];
     review->has_line[review->place] |=
         has_summed_rows && (match & MATCH_FILE) && has_name && has_dataset;
@@ -145,6 +146,8 @@ static int ask_for_consent(const struct review *review)
 {
     struct ledger *ledger = review->ledger;
     const bool has_group = review->group[0] != '\0';
+    const bool is_upgraded =
+        review->has_old_sums || !is_same(ledger->summed_rows, ledger->all_rows);
     char dir[STATE_PATH_MAX], command[4 * STATE_PATH_MAX] = "";
 
     lasting_dir(ledger, dir);
@@ -154,9 +157,16 @@ static int ask_for_consent(const struct review *review)
     fprintf(stderr,
             "This site has entered sums before, and has no record of these rows. By subtracting "
             "the sums, the coordinator could work out the total of the rows that were added, "
-            "removed or changed, which for one person is that person's exact values%s. To consent "
+            "removed or changed, or that only this run or only an earlier one leaves out, as for a "
+            "blank target. For one person, that is that person's exact values.%s%s To consent "
             "for these rows only, run this command and start the node again:\n %s\n",
-            has_group ? "" : ", and the totals of any site by which the groups differ", command);
+            is_upgraded ? " Even if no row has changed, it could work out the total of the rows "
+                          "that were held out in a run of an earlier release."
+                        : "",
+            has_group
+                ? ""
+                : " It could also work out the totals of any site by which the groups differ.",
+            command);
     ledger->refusal = "the node's rows may have changed since an earlier sum, which needs its "
                       "owner's consent; its log has the command";
     text_format(ledger->error.text, sizeof ledger->error.text, "%s", ledger->refusal);
