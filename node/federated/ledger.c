@@ -65,7 +65,7 @@ static void on_line(void *context, const struct site_line *line)
     const bool has_summed_rows = is_same(line->rows, ledger->summed_rows);
 
     review->is_allowed |= has_summed_rows;
-    if (line->kind != SITE_LINE_SUM)
+    if (line->kind != SITE_LINE_SUM && line->kind != SITE_LINE_LEFT)
         return;
     /* An old line names no data set, so it stands for the first one that is summed. */
     const bool has_dataset =
@@ -82,6 +82,8 @@ static void on_line(void *context, const struct site_line *line)
     review->has_sums = true;
     review->has_old_sums |= !line->dataset[0];
     review->has_state_sums |= review->place == LEDGER_STATE && line->dataset[0];
+    if (line->kind == SITE_LINE_LEFT)
+        return;
     review->has_line[review->place] |=
         has_summed_rows && (match & MATCH_FILE) && has_name && has_dataset;
     weigh_group(review, line, match);

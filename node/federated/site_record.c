@@ -81,7 +81,10 @@ const char *site_record_parse(struct site_line *out, char *text, const char *old
     out->file = next_word(&text);
     out->run = next_word(&text);
     out->dataset = next_word(&text);
-    const bool is_sum = strcmp(kind, "sum") == 0 && body_name_ok(out->dataset);
+    if (strcmp(kind, "left") == 0)
+        out->kind = SITE_LINE_LEFT;
+    const bool is_sum =
+        (strcmp(kind, "sum") == 0 || out->kind == SITE_LINE_LEFT) && body_name_ok(out->dataset);
 
     return is_sum && take_group(out, text) ? NULL : damaged;
 }

@@ -8,6 +8,7 @@
  *
  *     format 1
  *     sum ROWS FILE RUN DATASET SITE: GROUP    these rows have entered a sum
+ *     left ROWS FILE RUN DATASET SITE: GROUP   the same, but the owner has given up the group
  *     consent ROWS                             their owner allows them to
  *
  * ROWS is the hash of the rows, FILE that of the offered file's name, and RUN the run's ID.
@@ -23,7 +24,7 @@ enum { SITE_HASH_MAX = 33 }; /* hexadecimal digits, and a NUL */
 
 /* The texts are borrowed, and "" if the kind has none. */
 struct site_line {
-    enum { SITE_LINE_FORMAT, SITE_LINE_SUM, SITE_LINE_CONSENT } kind;
+    enum { SITE_LINE_FORMAT, SITE_LINE_SUM, SITE_LINE_LEFT, SITE_LINE_CONSENT } kind;
     const char *rows, *file, *run, *dataset, *site, *group;
 };
 
