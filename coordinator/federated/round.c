@@ -257,11 +257,12 @@ static void skip_evaluation(struct federation *fed, uint32_t count, uint32_t min
 {
     accept_test_samples(fed, 0);
     if (!fed->warned_of_tests) {
-        actions_event(
-            fed->life.members.out, EVENT_WARNING,
-            "evaluation=skipped round=%" PRIu64 " nodes=%" PRIu32 " needed=%" PRIu32
-            " reason=\"too few %s have test samples; see data.validation and --offer-test\"",
-            fed->life.step, count, min, fed->sites.group_min > 1 ? "whole groups" : "nodes");
+        actions_event(fed->life.members.out, EVENT_WARNING,
+                      "evaluation=skipped round=%" PRIu64 " nodes=%" PRIu32 " needed=%" PRIu32
+                      " reason=\"too few %s have test samples; a site needs --offer-test, or "
+                      "data.validation and at least 40 distinct rows\"",
+                      fed->life.step, count, min,
+                      fed->sites.group_min > 1 ? "whole groups" : "nodes");
     }
     fed->warned_of_tests = true;
     fed->must_evaluate = false;
