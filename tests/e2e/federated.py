@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: MIT
 """Federated training with real nodes, each on its own files."""
 import csv
+import ctypes
 import json
 import os
 import pathlib
@@ -444,6 +445,118 @@ def records_of_a_site():
         run.kill()
         run, port = listen(place, "single", 2, "--set", "train.batch=1", "--set", "train.leaf=1")
         declines(offers[1], "train.batch is 1")
+
+
+def two_careful_sites(place):
+    """Sites with the default protection but a group of two.  The first offers a link."""
+    rng = np.random.default_rng(8)
+    x = rng.normal(size=(61, 2)).astype("f4")
+    for name, rows in (("jan", x[:30]), ("feb", x[:31]), ("other", x[31:])):
+        (place.path / name).mkdir()
+        np.savez(place.path / name / "p.npz", x=rows, y=np.arange(len(rows)) % 2)
+    configure(place, linear([2], 2), federated={"aggregation": "secure"})
+    place.config["cluster"] = {"min_nodes": 2}
+    place.write()
+    (place.path / "current.npz").symlink_to("jan/p.npz")
+    return ["current.npz --require-secure 2", "other/p.npz --require-secure 2"]
+
+
+def refusal_of(place, port, offer):
+    return finish(join(place, port, [offer])[0], 3)[1]
+
+
+def records_of_links():
+    """A link that is pointed at other rows, in a new container."""
+    rng = np.random.default_rng(9)
+    with Place(train=1, test=1, epochs=1) as place:
+        offers = two_careful_sites(place)
+        federate(place, "first", offers)
+        (place.path / "state/gradwire/sums").unlink()
+        (place.path / "current.npz").unlink()
+        (place.path / "current.npz").symlink_to("feb/p.npz")
+        _, port = listen(place, "second", 2)
+        error = refusal_of(place, port, offers[0])
+        check("--consent" in error and "leaves out" in error and "held out" not in error, error)
+        shutil.copy(place.path / "feb/p.npz", place.path / "jan/p.npz")
+        (place.path / "feb/new.npz").symlink_to("../jan/p.npz")
+        check("--consent" in refusal_of(place, port, "feb/new.npz --require-secure 2"), "the target's was not read")
+    with Place(train=1, test=1, epochs=1) as place:
+        for folder in ("jan", "feb", "other"):
+            for k in range(10):
+                write_png(place.path / folder / "xy"[k % 2] / f"{k}.png", rng.integers(256, size=(2, 2), dtype="u1"))
+        configure(place, linear([1, 2, 2], 2), federated={"aggregation": "secure", "classes": ["x", "y"]})
+        (place.path / "current").symlink_to("jan")
+        pair = ("--set", "cluster.min_nodes=2")
+        federate(place, "first", ["current/ --require-secure 2", "other --require-secure 2"], *pair)
+        (place.path / "state/gradwire/sums").unlink()
+        (place.path / "current").unlink()
+        (place.path / "current").symlink_to("feb")
+        _, port = listen(place, "second", 2, *pair)
+        for spelling in ("current", "current/", "./current/."):
+            check("--consent" in refusal_of(place, port, f"{spelling} --require-secure 2"), spelling)
+
+
+def permissions_of_records():
+    drop_from_bounding_set, overrides = 24, (1, 2)  # so that permissions also hold for the children of root
+    for capability in overrides:
+        ctypes.CDLL(None).prctl(drop_from_bounding_set, capability, 0, 0, 0)
+    with Place(train=1, test=1, epochs=1) as place:
+        offers = two_careful_sites(place)
+        (place.path / "jan/p.npz").chmod(0o664)
+        (place.path / "other/p.npz").chmod(0o600)
+        federate(place, "first", offers)
+        record = place.path / ".gradwire-sums"
+        modes = [path.stat().st_mode & 0o777 for path in (record, place.path / "other/.gradwire-sums")]
+        check(modes == [0o644, 0o600], str(modes))
+        (place.path / "kept").mkdir()
+        named = f"{offers[0]} --record kept"
+        run, port = listen(place, "locked", 2)
+        for mode, offer, remedy in ((0, named, "chmod .* read it"), (0o444, offers[0], "chmod .* --record DIR")):
+            record.chmod(mode)
+            check(re.search(remedy, refusal_of(place, port, offer)), remedy)
+        join(place, port, [named, offers[1]])
+        finish(run)
+
+
+def consent_and_class_weights():
+    """Class weights are declined, and the rows' hash outlasts a change of the group."""
+    with Place(train=1, test=1, epochs=1) as place:
+        offers = two_careful_sites(place)
+        weighted = ("--set", "train.class_weights=[0,100]")
+        _, port = listen(place, "weighted", 2, *weighted)
+        one_line(refusal_of(place, port, offers[0]), "train.class_weights .* --require-secure 1")
+        error = federate(place, "chosen", ["jan/p.npz", "other/p.npz"], *weighted)
+        check("needs --offer-test" in error, error)
+        federate(place, "first", offers)
+        for record in (place.path / "state/gradwire/sums", *place.path.rglob(".gradwire-sums")):
+            record.write_text(record.read_text().replace("\nsum ", "\nleft "))
+        run, port = listen(place, "regrouped", 2)
+        check("--consent" in refusal_of(place, port, "feb/p.npz --require-secure 2"), "the rows were forgotten")
+        for name, offer in zip(("site0", "renamed"), offers, strict=True):
+            place.node(port, "--name", name, "--approve", "any", "--offer", *offer.split())
+        finish(run)
+
+
+def old_runs_keep_their_batches():
+    """30 samples at each site, in batches of 8.  The format of config.json tells the release."""
+    with Place(train=1, test=1, epochs=ENDLESS, batch=8, leaf=4, drop_last=True, class_weights=[1, 2]) as place:
+        offers = two_careful_sites(place)
+        run, port = listen(place, "run", 2, paced=True)
+        join(place, port, ["jan/p.npz", "other/p.npz"])
+        steps_done(place, "run", 1)
+        run.terminate()
+        finish(run, 4)
+        check(place.steps("run")[-1]["samples"] % 30 == 0, "a new run dropped samples")
+        config = place.path / "run/config.json"
+        config.write_text(re.sub(r'"format": \d+', '"format": 4', config.read_text(), count=1))
+        reseal_run(place.path / "run")
+        (place.path / "run/groups.txt").unlink(missing_ok=True)
+        done = len(place.steps("run"))
+        run = place.coordinator("resume", "run", "--listen", f"127.0.0.1:{port}")
+        wait_for(run, "nodes joined")
+        join(place, port, offers)
+        steps_done(place, "run", done + 1)
+        check(place.steps("run")[done]["samples"] == 2 * 24, str(place.steps("run")[done]))
 
 
 def write_png(path, pixels):
@@ -900,4 +1013,6 @@ if __name__ == "__main__":
                                            approval_of_frozen_layers, private_by_default, asks_at_a_terminal,
                                            resumes_with_groups_of_one, unchecked_tables, log_targets, deep_images,
                                            calibrates_after_the_last_round, refusals_of_pooled_runs,
-                                           avoids_leaves_of_one, records_of_a_site, small_clip)})
+                                           avoids_leaves_of_one, records_of_a_site, small_clip, records_of_links,
+                                           permissions_of_records, consent_and_class_weights,
+                                           old_runs_keep_their_batches)})

@@ -21,7 +21,8 @@ foreach(case one_node_equals_local fedprox_equals_numpy tables image_folders ref
              nodes_come_and_go own_decimal_mark unchecked_tables secure_batch_norm log_targets deep_images
              fixed_groups a_group_outlives_the_other private_by_default asks_at_a_terminal resumes_with_groups_of_one
              calibrates_after_the_last_round refusals_of_pooled_runs avoids_leaves_of_one records_of_a_site
-             approval approval_of_frozen_layers early_stopping_follows_the_test_samples small_clip)
+             approval approval_of_frozen_layers early_stopping_follows_the_test_samples small_clip
+             records_of_links permissions_of_records consent_and_class_weights old_runs_keep_their_batches)
   gradwire_script_test(NAME e2e_federated_${case} TIMEOUT 180 LABELS e2e
     COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/e2e/federated.py ${case})
 endforeach()
