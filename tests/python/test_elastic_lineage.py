@@ -33,10 +33,15 @@ def zero_model():
 
 
 def elastic(rate, stop_at, **options):
+    def scale(*_):
+        model[0].weight.grad *= rate  # A different loss would be refused.
+
     model = zero_model()
-    with Elastic(model, SGD(model.parameters()), mode="sync", **options) as run:
+    optimizer = SGD(model.parameters())
+    optimizer.register_step_pre_hook(scale)
+    with Elastic(model, optimizer, mode="sync", **options) as run:
         for inputs in run.batches(torch.ones(2, 1), batch=2, micro_batch=1, steps=STEPS):
-            (-rate * model(inputs).mean()).backward()
+            (-model(inputs).mean()).backward()
             if run.step() and run.steps == stop_at:
                 raise SystemExit(1)
     return model[0].weight.item()

@@ -357,6 +357,18 @@ class Changes(GroupCase):
 
         torch.testing.assert_close(centered(micro_batch=8), centered(), rtol=0, atol=0)
 
+    def test_a_trial_keeps_what_the_script_has_done_under_every(self):
+        model, counts = network(), {"multiples": 0}
+        with Elastic(
+            model, torch.optim.SGD(model.parameters(), 0.1), state={"counts": counts}, checkpoint=False
+        ) as run:
+            for micro_batch in (None, 8):
+                for x, y in run.batches(TABLE, batch=24, micro_batch=micro_batch):
+                    counts["multiples"] += run.every(4)
+                    mean(model, x, y).backward()
+                    run.step()
+        self.assertEqual(counts["multiples"], 1)
+
     def test_a_resumed_run_keeps_its_verdict_unless_it_gets_counts(self):
         def stop(run):
             if run.steps == 2:
