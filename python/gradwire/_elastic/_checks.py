@@ -133,8 +133,8 @@ class Checks:
     def is_due_for_checkpoint(self) -> bool:
         """Ask at the end of a body. After a signal, and in rounds, no later micro-batch has the weights to be saved."""
         session = self._session
-        is_needed = self._signals.is_pending() or (session.is_checkpoint_due() and session.has_agreed_weights())
-        return is_needed and session.lacks_reference()
+        is_due_in_rounds = session.is_in_group and session.is_checkpoint_due() and session.has_agreed_weights()
+        return (is_due_in_rounds or self._signals.is_pending()) and session.lacks_reference()
 
     def for_checkpoint(self) -> Iterator[Any]:
         session, task = self._session, self._session.member.task
