@@ -2,6 +2,7 @@
 #include <coordinator/elastic/plan/candidates.h>
 
 #include <coordinator/elastic/plan/cost.h>
+#include <coordinator/elastic/plan/places.h>
 #include <coordinator/elastic/plan/quality.h>
 #include <coordinator/elastic/plan/round_shares.h>
 #include <coordinator/elastic/plan/step_shares.h>
@@ -271,6 +272,26 @@ static void prefer_main(const struct estimates *estimates, struct search search,
         prefer(ranking, &swapped.best, doubt * estimates->policy->main_gain);
 }
 
+/* Of two equal hosts or zones behind a slow link, that of the main member should work. */
+static void prefer_place_of_main(const struct estimates *estimates, struct search search,
+                                 enum layout_level level, struct ranking *ranking)
+{
+    const uint64_t pool = search.pool;
+
+    FOR_EACH_MEMBER (member, pool) {
+        if (!estimates->input->members[member].stays_main ||
+            estimates->input->members[member].role == ROLE_STANDBY)
+            continue;
+        search.pool = places_neighbours(estimates->input, pool, member, level);
+        if (search.pool == member_set_of(member) || (search.pool & plan_members(&ranking->best)))
+            return;
+        const struct ranking local = search_pool(estimates, search);
+
+        if (member_set_has(plan_members(&local.best), member))
+            prefer(ranking, &local.best, estimates->policy->main_gain);
+    }
+}
+
 /* A probe is short, and a follower's competes with the group's exchanges, so it may show only a
  * part of a link's rate.  Trying a member for a few steps costs little, whereas its return from
  * standby would cost a transfer of the state. */
@@ -351,6 +372,8 @@ struct ranking candidates_search(const struct estimates *estimates, struct searc
         prefer_trying(estimates, search, &ranking);
     prefer_active(estimates, search, &ranking);
     prefer_main(estimates, search, &ranking);
+    prefer_place_of_main(estimates, search, LAYOUT_ZONE, &ranking);
+    prefer_place_of_main(estimates, search, LAYOUT_HOST, &ranking);
     prefer_measuring(estimates, search, &ranking);
     return ranking;
 }
