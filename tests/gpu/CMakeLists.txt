@@ -15,6 +15,8 @@
 # A bug in a kernel or in the use of the driver gives NaN, or aborts with a line "stand-in: ...".
 # These variables are read whenever a card that is not in use is opened:
 #   STAND_IN_CARDS=1, STAND_IN_MEMORY_MIB=4096, STAND_IN_PROCESSORS=4
+#   STAND_IN_BLOCK_THREADS=1024, STAND_IN_BLOCK_SHARED_LEN=49152   the limits that it reports
+#   STAND_IN_INTEGRATED=1           it reports that it shares the host's memory
 #   STAND_IN_SEED=0                 of the orders of launches, blocks and threads; read once
 #   STAND_IN_EAGER=1                queued work runs at once, instead of when the host waits
 #   STAND_IN_COUNTS=1               closing a card prints its launches and copies to stderr

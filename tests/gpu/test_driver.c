@@ -75,6 +75,24 @@ START_TEST(driver__works_after_an_allocation_that_is_too_large)
 }
 END_TEST
 
+START_TEST(driver__works_after_a_block_that_is_too_large)
+{
+    const struct launch launch = rig_launch("test_add", plain_job);
+    uint32_t *limit = _i ? &rig.device->threads_max : &rig.device->shared_floats_max;
+    const uint32_t reported = *limit;
+    const struct launch copy = rig_launch("test_copy", plain_job);
+
+    *limit = (_i ? copy.threads : copy.shared_floats) - 1;
+    ck_assert_uint_gt(reported, *limit);
+    ck_assert_int_eq(rig_run(&rig, &copy, 1), NN_EINVAL);
+    ck_assert_int_eq(rig.driver->launch(rig.device, rig.memory, &copy), NN_EINVAL);
+    ck_assert_ptr_nonnull(strstr(rig.device->error.text, "test_copy needs blocks of"));
+    *limit = reported;
+    check_ok(rig_run(&rig, &launch, 1));
+    ck_assert_uint_eq(rig_wrong_sums(&rig, RIG_BLOCKS, 0.25f), 0);
+}
+END_TEST
+
 START_TEST(driver__follows_edges_in_a_grid_of_three_dimensions)
 {
     const uint32_t after[] = {0, 0};
@@ -98,8 +116,7 @@ START_TEST(driver__has_barriers_and_asynchronous_copies)
 
     check_ok(rig_run(&rig, &exchange, 1));
     ck_assert_uint_eq(rig_wrong_exchanges(&rig), 0);
-    if (kind == NN_DEVICE_CUDA)
-        copy.shared_floats = KERNEL_SHARED_MAX;
+    copy.shared_floats = rig.device->shared_floats_max;
     check_ok(rig_run(&rig, &copy, 1));
     ck_assert_uint_eq(rig_wrong_copies(&rig), 0);
 }
@@ -259,6 +276,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, driver__reports_the_device_and_counts_its_memory);
     tcase_add_test(tests, driver__refuses_a_device_that_does_not_exist);
     tcase_add_test(tests, driver__works_after_an_allocation_that_is_too_large);
+    tcase_add_loop_test(tests, driver__works_after_a_block_that_is_too_large, 0, 2);
     tcase_add_test(tests, driver__follows_edges_in_a_grid_of_three_dimensions);
     tcase_add_test(tests, driver__has_barriers_and_asynchronous_copies);
     tcase_add_test(tests, driver__rounds_like_the_cpu_and_flushes);

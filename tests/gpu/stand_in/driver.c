@@ -202,6 +202,12 @@ unsigned stand_in_device_attribute(int *value, unsigned attribute, int card)
     begin();
     if (attribute == CUDA_ATTRIBUTE_PROCESSORS)
         *value = (int)setting("PROCESSORS", 4);
+    else if (attribute == CUDA_ATTRIBUTE_BLOCK_THREADS)
+        *value = (int)setting("BLOCK_THREADS", THREADS_MAX);
+    else if (attribute == CUDA_ATTRIBUTE_BLOCK_SHARED_LEN)
+        *value = (int)setting("BLOCK_SHARED_LEN", SHARED_LEN_MAX);
+    else if (attribute == CUDA_ATTRIBUTE_INTEGRATED)
+        *value = (int)setting("INTEGRATED", 0);
     else if (attribute == CUDA_ATTRIBUTE_CAPABILITY_MAJOR)
         *value = (int)fault(card, "CAPABILITY", 80) / 10;
     else if (attribute == CUDA_ATTRIBUTE_CAPABILITY_MINOR)

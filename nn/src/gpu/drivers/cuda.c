@@ -171,17 +171,21 @@ static int describe(struct card *card, uint32_t idx)
 {
     const struct api *api = &card->api;
     struct nn_device *device = &card->device;
-    int major = 0, minor = 0, processors = 0;
+    int major = 0, minor = 0, processors = 0, threads = 0, shared_len = 0;
+    const struct {
+        unsigned attribute;
+        int *value;
+    } questions[] = {{CUDA_ATTRIBUTE_CAPABILITY_MAJOR, &major},
+                     {CUDA_ATTRIBUTE_CAPABILITY_MINOR, &minor},
+                     {CUDA_ATTRIBUTE_PROCESSORS, &processors},
+                     {CUDA_ATTRIBUTE_BLOCK_THREADS, &threads},
+                     {CUDA_ATTRIBUTE_BLOCK_SHARED_LEN, &shared_len}};
     unsigned status = api->device_get(&card->handle, (int)idx);
 
     if (status == CUDA_OK)
         status = api->device_name(device->name, sizeof device->name - 1, card->handle);
-    if (status == CUDA_OK)
-        status = api->device_attribute(&major, CUDA_ATTRIBUTE_CAPABILITY_MAJOR, card->handle);
-    if (status == CUDA_OK)
-        status = api->device_attribute(&minor, CUDA_ATTRIBUTE_CAPABILITY_MINOR, card->handle);
-    if (status == CUDA_OK)
-        status = api->device_attribute(&processors, CUDA_ATTRIBUTE_PROCESSORS, card->handle);
+    for (size_t i = 0; i < sizeof questions / sizeof *questions && status == CUDA_OK; i++)
+        status = api->device_attribute(questions[i].value, questions[i].attribute, card->handle);
     if (status != CUDA_OK) {
         return driver_fail(device, NN_EDEVICE, "card %u does not answer: %s (CUDA error %u)", idx,
                            text_of(api, status), status);
@@ -192,6 +196,7 @@ static int describe(struct card *card, uint32_t idx)
                            device->name, major, minor, CAPABILITY_MAJOR_MIN);
     }
     device->processors = (uint32_t)processors;
+    driver_set_limits(device, (size_t)threads, (uint64_t)shared_len);
     return NN_OK;
 }
 

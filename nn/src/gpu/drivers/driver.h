@@ -8,13 +8,15 @@
  *
  * Calls return 0, NN_ENOMEM or NN_EDEVICE, and describe a failure in device->error.  The failure of
  * queued work is reported by a later call, at the latest by `wait`.  NN_EDEVICE is final.
+ * `record` and the launches return NN_EINVAL for a kernel beyond the device's limits.  They then
+ * queue nothing, and the device stays usable.
  */
 #include "nn/internal/device.h"
 
 enum {
     KERNEL_NAME_MAX = 40,
     KERNEL_JOB_MAX = 256,          /* bytes */
-    KERNEL_SHARED_MAX = 12 * 1024, /* floats: the 48 KiB that every card gives without asking */
+    KERNEL_SHARED_MAX = 12 * 1024, /* floats: the 48 KiB that CUDA gives without asking */
     KERNEL_GRID_SIDE_MAX = 65535,  /* blocks along y and along z */
     DEVICE_MARKS = 4
 };
@@ -60,6 +62,8 @@ struct nn_device {
     const struct driver *driver;
     char name[NN_DEVICE_NAME_MAX];
     uint32_t processors;
+    uint32_t threads_max;       /* of a block */
+    uint32_t shared_floats_max; /* of a block; at most KERNEL_SHARED_MAX */
     uint64_t memory_len;
     uint64_t allocation_max; /* bytes of one device_memory */
     uint64_t used_len;
@@ -109,5 +113,8 @@ extern const struct driver driver_cuda, driver_opencl;
 /* NN_EDEVICE if the device has failed, or this process is a forked child.  Ask before touching a
  * host_memory, because CUDA's pinned memory is not mapped in a child. */
 int driver_check(struct nn_device *device);
+
+/* Whether the device can run a block of this size. */
+bool driver_fits_block(const struct nn_device *device, uint32_t threads, uint32_t shared_floats);
 
 #endif

@@ -169,6 +169,21 @@ static void ask(const struct opencl *cl, unsigned what, void *value, size_t capa
     cl->api.device_info(cl->id, what, capacity, value, NULL);
 }
 
+/* NVIDIA's driver is reported to keep 12 bytes of the local memory, which no query of the device
+ * shows. */
+static void ask_for_limits(struct opencl *cl)
+{
+    enum { DIMENSIONS_MAX = 16, KEPT_LOCAL_LEN = 64 };
+    size_t threads = 0, sides[DIMENSIONS_MAX] = {0};
+    uint64_t local_len = 0;
+
+    ask(cl, OPENCL_INFO_BLOCK_THREADS, &threads, sizeof threads);
+    ask(cl, OPENCL_INFO_BLOCK_SIDES, sides, sizeof sides);
+    ask(cl, OPENCL_INFO_LOCAL_LEN, &local_len, sizeof local_len);
+    driver_set_limits(&cl->device, threads < sides[0] ? threads : sides[0],
+                      local_len > KEPT_LOCAL_LEN ? local_len - KEPT_LOCAL_LEN : 0);
+}
+
 static int describe(struct opencl *cl)
 {
     struct nn_device *device = &cl->device;
@@ -182,6 +197,7 @@ static int describe(struct opencl *cl)
     ask(cl, OPENCL_INFO_ALLOCATION_MAX, &device->allocation_max, sizeof device->allocation_max);
     ask(cl, OPENCL_INFO_SINGLE_CONFIG, &single_config, sizeof single_config);
     ask(cl, OPENCL_INFO_DOUBLE_CONFIG, &double_config, sizeof double_config);
+    ask_for_limits(cl);
     if (double_config == 0) {
         return driver_fail(device, NN_EMISSING,
                            "%s lacks double precision, which the CPU's results need", device->name);

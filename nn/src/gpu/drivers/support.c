@@ -45,6 +45,14 @@ bool driver_is_forked(const struct nn_device *device)
     return device->pid != getpid();
 }
 
+void driver_set_limits(struct nn_device *device, size_t threads, uint64_t shared_len)
+{
+    const uint64_t floats = shared_len / sizeof(float);
+
+    device->threads_max = threads < UINT32_MAX ? (uint32_t)threads : UINT32_MAX;
+    device->shared_floats_max = floats < KERNEL_SHARED_MAX ? (uint32_t)floats : KERNEL_SHARED_MAX;
+}
+
 int driver_fail(struct nn_device *device, int code, const char *format, ...)
 {
     va_list arguments;
@@ -68,6 +76,11 @@ int driver_check(struct nn_device *device)
     return device->has_failed ? NN_EDEVICE : NN_OK;
 }
 
+bool driver_fits_block(const struct nn_device *device, uint32_t threads, uint32_t shared_floats)
+{
+    return threads <= device->threads_max && shared_floats <= device->shared_floats_max;
+}
+
 int driver_find_kernel(struct nn_device *device, const struct launch *launch, uint32_t *idx)
 {
     assert(launch->grid[0] > 0);
@@ -75,6 +88,14 @@ int driver_find_kernel(struct nn_device *device, const struct launch *launch, ui
     assert(launch->grid[2] > 0 && launch->grid[2] <= KERNEL_GRID_SIDE_MAX);
     assert(launch->shared_floats <= KERNEL_SHARED_MAX);
     assert(launch->job_len <= KERNEL_JOB_MAX);
+    if (!driver_fits_block(device, launch->threads, launch->shared_floats)) {
+        return driver_fail(device, NN_EINVAL,
+                           "the kernel %s needs blocks of %u threads and %zu bytes of local "
+                           "memory; %s allows %u and %zu",
+                           launch->kernel, launch->threads, launch->shared_floats * sizeof(float),
+                           device->name, device->threads_max,
+                           device->shared_floats_max * sizeof(float));
+    }
     for (uint32_t i = 0; i < kernel_table.count; i++) {
         if (strcmp(kernel_table.kernels[i].name, launch->kernel) == 0) {
             *idx = i;

@@ -21,11 +21,14 @@ int driver_claim(_Atomic long *starter, const char *driver_name, struct nn_error
 void driver_init_device(struct nn_device *device, const struct driver *driver);
 bool driver_is_forked(const struct nn_device *device);
 
+/* Takes the limits of a block, as the device reports them. */
+void driver_set_limits(struct nn_device *device, size_t threads, uint64_t shared_len);
+
 /* Describes the failure, unless the device has failed before, and returns `code`. */
 int driver_fail(struct nn_device *device, int code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
-/* Checks a launch against the limits of driver.h, and finds its kernel in kernel_table. */
+/* Checks a launch against the device's limits, and finds its kernel in kernel_table. */
 int driver_find_kernel(struct nn_device *device, const struct launch *launch, uint32_t *idx);
 
 #endif
