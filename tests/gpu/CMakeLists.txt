@@ -19,7 +19,8 @@
 #   STAND_IN_INTEGRATED=1           it reports that it shares the host's memory
 #   STAND_IN_SEED=0                 of the orders of launches, blocks and threads; read once
 #   STAND_IN_EAGER=1                queued work runs at once, instead of when the host waits
-#   STAND_IN_COUNTS=1               closing a card prints its launches and copies to stderr
+#   STAND_IN_COUNTS=1               the process prints its launches, copies, waits and time at exit
+#   STAND_IN_INSTANT_AFTER=N        the cards take no time after N launches; read once
 #   STAND_IN_MISMATCH=1             the driver cannot start, as its kernel module has another version
 #   STAND_IN_FAULTY_CARD=N          the following concern only this card, instead of all
 #   STAND_IN_CAPABILITY=75          it is too old
@@ -37,7 +38,7 @@ list(APPEND kernel_sources kernels/test_kernels.c)
 
 # It has its own checks and no sanitizer, so that its fibers work and any program can load it.
 add_library(stand_in SHARED stand_in/base.c stand_in/driver.c stand_in/fiber.c stand_in/graph.c
-  stand_in/guarded.c stand_in/launch.c ${nn_source}/base/thread.c ${kernel_sources})
+  stand_in/guarded.c stand_in/launch.c stand_in/meter.c ${nn_source}/base/thread.c ${kernel_sources})
 target_include_directories(stand_in PRIVATE stand_in ${PROJECT_SOURCE_DIR} ${PROJECT_SOURCE_DIR}/nn/include)
 get_target_property(warnings gradwire_options INTERFACE_COMPILE_OPTIONS)
 list(FILTER warnings EXCLUDE REGEX "sanitize")

@@ -9,14 +9,15 @@
 #define _GNU_SOURCE
 #include "base.h"
 #include "graph.h"
+#include "meter.h"
 #include "nn/src/gpu/drivers/cuda_api.h"
 
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/queue.h>
-#include <unistd.h>
 
 #define EXPORTED __attribute__((visibility("default")))
 #define AS_DECLARATION(name, symbol, ...)                                                          \
@@ -43,7 +44,6 @@ struct card {
     unsigned objects; /* that have not been destroyed */
     size_t total_len, used_len;
     long calls_left, launches_left, allocations_left; /* before a fault, or NEVER */
-    size_t launches, copies, copied_len;              /* that were queued */
     bool is_lost, is_eager;
     enum arithmetic arithmetic;
     LIST_HEAD(, allocation) allocations;
@@ -55,6 +55,7 @@ struct work {
     void *to;
     const void *from;
     size_t len;
+    bool is_download, takes_no_time;
     struct graph *graph; /* the work holds a reference */
     pthread_t thread;    /* that queued it */
     STAILQ_ENTRY(work) link;
@@ -73,7 +74,7 @@ struct event {
 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-static _Atomic pid_t starter;
+static _Atomic bool is_started, is_forked;
 static struct card cards[CARDS_MAX];
 static _Thread_local struct card *contexts[CONTEXTS_MAX];
 static _Thread_local int context_count;
@@ -82,7 +83,7 @@ static _Thread_local int context_count;
 
 static void begin(void)
 {
-    if (starter != getpid())
+    if (!is_started)
         die("the driver was called before cuInit, or in a forked child");
     pthread_mutex_lock(&lock);
 }
@@ -157,11 +158,18 @@ static long fault(int card, const char *name, long otherwise)
     return setting("FAULTY_CARD", card) == card ? setting(name, otherwise) : otherwise;
 }
 
+static void on_fork(void)
+{
+    is_started = false;
+    is_forked = true;
+}
+
 unsigned stand_in_init(unsigned flags)
 {
-    if (starter == 0)
-        starter = getpid();
+    if (!is_forked && !atomic_exchange(&is_started, true))
+        pthread_atfork(NULL, NULL, on_fork);
     begin();
+    meter_start();
     if (flags != 0)
         return end(CUDA_INVALID_VALUE);
     if (setting("MISMATCH", 0))
@@ -247,10 +255,6 @@ unsigned stand_in_context_release(int card)
         die("a context was released twice");
     if (--cards[card].references == 0 && cards[card].objects > 0)
         die("a device was closed with %u objects that were not released", cards[card].objects);
-    if (cards[card].references == 0 && setting("COUNTS", 0)) {
-        fprintf(stderr, "launches=%zu copies=%zu copied_bytes=%zu\n", cards[card].launches,
-                cards[card].copies, cards[card].copied_len);
-    }
     return end(CUDA_OK);
 }
 
@@ -300,6 +304,11 @@ static unsigned allocate(void **out, size_t len, bool is_pinned)
     const bool fits = is_pinned || len <= card->total_len - card->used_len;
     if (count_down(&card->allocations_left) || !fits || !guarded_open(&memory, len))
         return end(CUDA_OUT_OF_MEMORY);
+    if (!meter_takes_no_time()) {
+        meter_pause();
+        guarded_poison(memory);
+        meter_resume();
+    }
     struct allocation *allocation = create(card, sizeof *allocation);
     allocation->memory = memory;
     allocation->is_pinned = is_pinned;
@@ -357,6 +366,26 @@ unsigned stand_in_host_free(void *bytes)
 
 /* ---------- streams and events ---------- */
 
+/* A card that takes no time has only zeros to send. */
+static void run_work(const struct card *card, const struct work *work)
+{
+    enum { SHORT_LEN = 16 << 10 }; /* takes less time to clear than the meter's clock to read */
+
+    if (work->takes_no_time && (!work->is_download || work->len <= SHORT_LEN)) {
+        if (work->is_download)
+            memset(work->to, 0, work->len);
+        return;
+    }
+    meter_pause();
+    if (work->takes_no_time)
+        memset(work->to, 0, work->len);
+    else if (work->graph)
+        graph_run(work->graph, card->arithmetic);
+    else
+        memcpy(work->to, work->from, work->len);
+    meter_resume();
+}
+
 /* A lost card drops its work. */
 static void run_until(struct stream *stream, uint64_t position)
 {
@@ -367,10 +396,8 @@ static void run_until(struct stream *stream, uint64_t position)
 
         if (work->graph)
             card->is_lost |= count_down(&card->launches_left);
-        if (!card->is_lost && work->graph)
-            graph_run(work->graph, card->arithmetic);
-        else if (!card->is_lost)
-            memcpy(work->to, work->from, work->len);
+        if (!card->is_lost)
+            run_work(card, work);
         if (work->graph)
             graph_release(work->graph);
         STAILQ_REMOVE_HEAD(&stream->queue, link);
@@ -396,8 +423,11 @@ static unsigned enqueue(struct card *card, cuda_stream handle, struct work work)
     *queued = work;
     STAILQ_INSERT_TAIL(&stream->queue, queued, link);
     stream->added++;
-    *(work.graph ? &card->launches : &card->copies) += 1;
-    card->copied_len += work.len;
+    if (work.graph)
+        meter_count_launch();
+    else
+        meter_count_copy(work.len, work.is_download);
+    queued->takes_no_time = meter_takes_no_time();
     queued->thread = pthread_self();
     LIST_INSERT_HEAD(&card->queued, queued, card_link);
     if (card->is_eager)
@@ -420,7 +450,9 @@ unsigned stand_in_download(void *to, cuda_address from, size_t len, cuda_stream 
 
     find_allocation(card, to, len, true);
     find_allocation(card, pointer_of(from), len, false);
-    return enqueue(card, stream, (struct work){.to = to, .from = pointer_of(from), .len = len});
+    return enqueue(
+        card, stream,
+        (struct work){.to = to, .from = pointer_of(from), .len = len, .is_download = true});
 }
 
 unsigned stand_in_stream_create(cuda_stream *stream, unsigned flags)
@@ -443,6 +475,7 @@ unsigned stand_in_stream_wait(cuda_stream stream)
 {
     const struct card *card = begin_on_card();
 
+    meter_count_wait();
     run_until(stream_of(card, stream), stream_of(card, stream)->added);
     return end_on_card(card);
 }
@@ -479,6 +512,8 @@ unsigned stand_in_event_query(cuda_event event)
     enum { SLOW_EVERY = 16, READY_EVERY = 4 };
     const struct event *polled = (const struct event *)event;
 
+    if (meter_takes_no_time())
+        return stand_in_event_wait(event);
     if (polled->stream && polled->position % SLOW_EVERY == SLOW_EVERY - 1)
         return CUDA_NOT_READY;
     begin();
@@ -492,6 +527,7 @@ unsigned stand_in_event_wait(cuda_event event)
     const struct card *card = begin_on_card();
     const struct event *awaited = (const struct event *)event;
 
+    meter_count_wait();
     if (awaited->stream)
         run_until(awaited->stream, awaited->position);
     return end_on_card(card);

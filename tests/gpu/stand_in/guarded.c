@@ -38,7 +38,7 @@ bool guarded_open(struct guarded *out, size_t len)
     }
     madvise(outer, outer_len, MADV_DONTFORK);
     *out = guarded_tail(inner, len);
-    guarded_poison(*out);
+    memset(out->bytes + len, POISON, round_up(len, ALIGNMENT) - len);
     return true;
 }
 

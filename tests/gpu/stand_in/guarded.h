@@ -3,7 +3,7 @@
 #define TESTS_GPU_GUARDED_H
 
 /*
- * Poisoned memory between unmapped guards, which like CUDA's is absent in a forked child.  It is
+ * Memory between unmapped guards, which like CUDA's is absent in a forked child.  It is
  * aligned for float4, so its end is at most 15 bytes before the second guard.
  */
 #include <stdbool.h>
