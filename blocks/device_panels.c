@@ -7,7 +7,7 @@
 #include <string.h>
 #include <sys/queue.h>
 
-enum { BUCKETS = 4096, CAPACITY_MIN = 4096 };
+enum { BUCKETS = 4096, CAPACITY_MIN = 4096, LARGE_TILES_MAX = 4 };
 
 struct device_panel {
     struct device_panel_name name;
@@ -23,7 +23,8 @@ LIST_HEAD(bucket, device_panel);
 
 struct device_panels {
     pthread_mutex_t lock;
-    pthread_cond_t filled;
+    pthread_cond_t filled, large_ended;
+    uint32_t large_count;
     struct nn_lane *lane;
     /* Those without an owner come first, and then the one that has been unused for longest. */
     TAILQ_HEAD(, device_panel) idle;
@@ -40,6 +41,7 @@ int device_panels_open(struct device_panels **out, struct nn_lane *lane)
     }
     pthread_mutex_init(&panels->lock, NULL);
     pthread_cond_init(&panels->filled, NULL);
+    pthread_cond_init(&panels->large_ended, NULL);
     panels->lane = lane;
     TAILQ_INIT(&panels->idle);
     *out = panels;
@@ -78,6 +80,7 @@ void device_panels_free(struct device_panels *panels)
     }
     nn_lane_free(panels->lane);
     pthread_cond_destroy(&panels->filled);
+    pthread_cond_destroy(&panels->large_ended);
     pthread_mutex_destroy(&panels->lock);
     free(panels);
 }
@@ -237,5 +240,26 @@ void device_panels_forget(struct device_panels *panels, uint64_t owner)
             TAILQ_INSERT_HEAD(&panels->idle, panel, idle);
         }
     }
+    pthread_mutex_unlock(&panels->lock);
+}
+
+void device_panels_begin_large(struct device_panels *panels)
+{
+    if (!panels)
+        return;
+    pthread_mutex_lock(&panels->lock);
+    while (panels->large_count == LARGE_TILES_MAX)
+        pthread_cond_wait(&panels->large_ended, &panels->lock);
+    panels->large_count++;
+    pthread_mutex_unlock(&panels->lock);
+}
+
+void device_panels_end_large(struct device_panels *panels)
+{
+    if (!panels)
+        return;
+    pthread_mutex_lock(&panels->lock);
+    panels->large_count--;
+    pthread_cond_signal(&panels->large_ended);
     pthread_mutex_unlock(&panels->lock);
 }

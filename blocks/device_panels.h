@@ -47,4 +47,9 @@ struct device_memory *device_panel_memory(const struct device_panel *panel);
 /* The owner's panels will not be needed again.  Accepts NULL, and the owner 0. */
 void device_panels_forget(struct device_panels *panels, uint64_t owner);
 
+/* Enclose the work on a tile with large panels.  A few of those keep a device busy, and each takes
+ * much of its memory and of pinned memory, so further threads wait here.  Both accept NULL. */
+void device_panels_begin_large(struct device_panels *panels);
+void device_panels_end_large(struct device_panels *panels);
+
 #endif

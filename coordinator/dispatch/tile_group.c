@@ -2,6 +2,8 @@
 #include <coordinator/dispatch/tile_group.h>
 
 #include <cluster/proto/ops/op.h>
+#include <cluster/util/numbers.h>
+#include <coordinator/dispatch/ops/cutting.h>
 #include <coordinator/dispatch/ops/dense.h>
 
 #include <math.h>
@@ -31,11 +33,17 @@ static bool lie_side_by_side(const struct operation *operation)
     return !operation_runs_along_inner(operation, tile_group_large_side(&operation->block));
 }
 
+static bool is_on_device(const struct operation *operation)
+{
+    return operation->block.is_ordered && operation->block.has_device;
+}
+
 uint64_t tile_group_step(const struct operation *operation)
 {
     const uint64_t segments = tiling_segments(&operation->block, operation->tiling);
+    const bool is_side_by_side = lie_side_by_side(operation) && !is_on_device(operation);
 
-    return segments == 1 || lie_side_by_side(operation) ? 1 : operation->blocks / segments;
+    return segments == 1 || is_side_by_side ? 1 : operation->blocks / segments;
 }
 
 /* The tiles from `first` to the last one in its direction. */
@@ -70,6 +78,20 @@ static double most_in_turn(const struct operation *operation, const struct tile 
     return fmax(QUICK_LEN / len, fmin(WIDE_LEN / len, share / WIDE_GROUPS_PER_THREAD));
 }
 
+/* Groups start at the same segments each time, so that a cached matrix has the same panels. */
+static uint64_t limit_on_device(const struct operation *operation, uint64_t first)
+{
+    const uint64_t segments = tiling_segments(&operation->block, operation->tiling);
+    const uint64_t terms = cut_device_terms(&operation->block, operation->tiling);
+
+    if (segments == 1 || terms < operation->tiling.segment)
+        return 1;
+    const uint64_t joined =
+        terms >= operation->block.k ? segments : terms / operation->tiling.segment;
+    const uint64_t segment = first / tile_group_step(operation);
+    return min(joined - segment % joined, segments - segment);
+}
+
 uint64_t tile_group_limit(const struct operation *operation, uint64_t first, uint32_t threads)
 {
     const struct block *block = &operation->block;
@@ -77,10 +99,10 @@ uint64_t tile_group_limit(const struct operation *operation, uint64_t first, uin
     const enum block_side side = tile_group_large_side(block);
     const bool has_all_vectors = side == BLOCK_A ? tiling.n == block->n : tiling.m == block->m;
 
+    if (is_on_device(operation))
+        return limit_on_device(operation, first);
     if (!tile_group_is_thin(block) || !has_all_vectors || tiling.batch > 1 || operation->band_tiles)
         return 1;
-    if (block->is_ordered && block->has_device && lie_side_by_side(operation))
-        return 1; /* a device computes one tile after the other */
     const struct tile tile = operation_tile(operation, 0);
     const double share = (double)operation->blocks / threads;
     const double wanted = lie_side_by_side(operation) ? most_side_by_side(operation, &tile)
@@ -149,6 +171,8 @@ const char *tile_group_compute(struct tile_io *io, struct scratch *result, uint6
 {
     const char *error = NULL;
 
+    if (is_on_device(io->operation))
+        return dense_compute_segments(io, result, first, count);
     if (!lie_side_by_side(io->operation)) {
         for (uint64_t i = 0; i < count && !error; i++) {
             io->tiles_ahead = count - 1 - i;

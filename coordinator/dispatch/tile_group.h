@@ -10,6 +10,8 @@
  * lie side by side advance together, slice by slice, and so read the file once even if it is larger
  * than memory.  In A x, a group has the same rows of consecutive segments.  If there is only one
  * segment, a tile already has whole rows, and its group just saves the cost of many short tasks.
+ *
+ * On a device, a group of any product is the same tile of consecutive segments, and is one launch.
  */
 
 #include <coordinator/dispatch/tile_io.h>

@@ -61,8 +61,8 @@ class ShortSum(ctypes.Structure):
 
 class CardProduct(ctypes.Structure):  # struct nn_foreign_product
     _fields_ = [("count", c_uint64), ("m", c_uint64), ("n", c_uint64), ("k", c_uint64), ("strides", c_uint64 * 3 * 2),
-                ("f64", c_bool), ("adds", c_bool), ("a", c_uint64), ("b", c_uint64), ("c", c_uint64),
-                ("stream", c_void_p), ("range_terms", c_uint64), ("partials", c_uint64)]
+                ("f64", c_bool), ("adds", c_bool), ("range_terms", c_uint64), ("a", c_uint64), ("b", c_uint64),
+                ("c", c_uint64), ("stream", c_void_p), ("partials", c_uint64)]
 
 
 _RESULT = POINTER(c_void_p)

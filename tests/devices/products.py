@@ -9,7 +9,7 @@ import os
 import re
 import sys
 import warnings
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -175,6 +175,62 @@ def node_counts() -> None:
         # C has 2 x 2 tiles for each of two inner ranges, and A and B have four panels each.
         assert (tiles, launches, copies) == (8, 8, 4 + 4 + tiles), (tiles, launches, copies)
         assert copied_bytes == place.a.nbytes + place.b.nbytes + 2 * 512 * 512 * 4, copied_bytes
+
+
+def counted(call: Callable[[], object]) -> dict[str, int]:
+    """Returns what the call costs in this process, with a card that takes no time."""
+    driver = ctypes.CDLL("libcuda.so.1")
+    driver.stand_in_counts.restype = ctypes.c_char_p
+    driver.stand_in_take_no_time(True)
+    before = counts_in(driver.stand_in_counts().decode())
+    call()
+    return {name: count - before[name] for name, count in counts_in(driver.stand_in_counts().decode()).items()}
+
+
+def counts_in(text: str) -> dict[str, int]:
+    line = re.search(r"launches=.*", text)
+    assert line, text
+    return {name: int(count) for name, count in re.findall(r"(\w+)=(\d+)", line[0])}
+
+
+def own_tiles() -> None:
+    """The card's tiles end within these matrices, and its launches within the inner ranges of the last two."""
+    import gradwire
+
+    warnings.simplefilter("error")
+    a, b = numbers(2100, 9), numbers(9, 2060)
+    same(gradwire.matmul(a, b, device="gpu"), ordered(a, b))
+    same(gradwire.matmul(a, a.T, device="gpu"), ordered(a, a.T))
+    matrix = np.tile(numbers(2200, 41, dtype="f8"), 100)
+    x, y = numbers(2, 2200, dtype="f8"), numbers(4100, 1, dtype="f8")
+    same(gradwire.matmul(x, matrix, device="gpu"), np.tile(ordered(x, matrix[:, :41], 448), 100))
+    same(gradwire.matmul(matrix, y, device="gpu")[::50], ordered(matrix[::50], y, 464))
+
+
+def local_counts() -> None:
+    """A launch fills the card, and a thread waits once for its tile, and once for each panel that it shares."""
+    os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])  # A further thread would grow its buffer, which waits too.
+    import gradwire
+
+    warnings.simplefilter("error")
+    matrix = np.zeros((4096, 4096), "f4")
+    a, b = (matrix.ravel()[at : at + 4000 * 4000].reshape(4000, 4000) for at in (0, 1))
+    gradwire.matmul(a[:1, :1], b[:1, :1], device="gpu")
+    _, counts = (counted(lambda: gradwire.matmul(a, b, device="gpu")) for _ in range(2))
+    assert (counts["launches"], counts["waits"], counts["copied_bytes"]) == (4, 8, 3 * a.nbytes), counts
+
+    def serve(calls: int) -> dict[str, int]:
+        with mock.patch.dict(os.environ, card(counts=1, instant_after=opening)), e2e.Place(1, 1) as place:
+            with_card = Service(place, *GPU)
+            with gradwire.Cluster(with_card.socket) as cluster:
+                cached = cluster.cache(matrix)
+                for _ in range(calls):
+                    cluster.matmul(matrix[0], cached)
+            return counts_in(with_card.stop())
+
+    opening = spent_on_opening("lost_after_launches")
+    first, both = serve(1), serve(2)
+    assert [both[name] - first[name] for name in ("launches", "waits", "copies")] == [1, 1, 2], (first, both)
 
 
 def killed_node() -> None:
@@ -383,6 +439,8 @@ if __name__ == "__main__":
         opencl,
         failing_cards,
         node_counts,
+        own_tiles,
+        local_counts,
         resume,
         killed_node,
         automatic,

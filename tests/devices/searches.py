@@ -17,7 +17,7 @@ from runs import FALLBACK, GPU, card  # noqa: E402
 from gradwire import finish, main, one_line, wait_for, wait_until  # noqa: E402
 
 ROWS = 2700  # three tiles, each of which is large enough for a device
-PROOF_LAUNCHES = 4
+PROOF_LAUNCHES = 6
 LOSSY = ("--impair", "loss=5%")
 
 

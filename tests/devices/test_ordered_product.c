@@ -25,6 +25,9 @@ static const struct block shapes[] = {
     {.batch = 1, .m = 1, .n = 1030, .k = 9, .transposed = {true, false}},
     {.batch = 1, .m = 9, .n = 132, .k = 257, .transposed = {false, true}},
     {.batch = 1, .m = 30, .n = 1, .k = 600, .transposed = {true, true}},
+    {.batch = 1, .m = 131, .n = 9, .k = 270},
+    {.batch = 1, .m = 8, .n = 130, .k = 270, .transposed = {true, true}},
+    {.batch = 2, .m = 9, .n = 10, .k = 30, .broadcast = {true, false}},
     {.batch = 3, .m = 4, .n = 8, .k = 250},
     {.batch = 3, .m = 5, .n = 1, .k = 30, .broadcast = {true, false}},
     {.batch = 2, .m = 3, .n = 7, .k = 40, .broadcast = {false, true}},
@@ -255,7 +258,7 @@ static void *compute_tiles(void *arg)
     struct share *share = arg;
     struct problem *p = share->problem;
     const struct device_operands operands = {
-        .owners = {share->owners[0], share->owners[1]}, .load = load, .context = p};
+        .owners = {share->owners[0], share->owners[1]}, .data.c = p->c, .load = load, .context = p};
 
     for (uint64_t idx; (idx = share->next_tile++) < tiling_count(&p->block, share->tiling);) {
         const struct tile tile = tiling_at(&p->block, share->tiling, idx);
@@ -266,7 +269,7 @@ static void *compute_tiles(void *arg)
 
             ck_assert(device_tile_add(&on_device, share->device, &slice, &operands));
         }
-        ck_assert(device_tile_fetch(&on_device, &tile, p->c));
+        ck_assert_ptr_null(on_device.sum);
     }
     return NULL;
 }

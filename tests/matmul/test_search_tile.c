@@ -686,12 +686,12 @@ START_TEST(device__is_chosen_where_it_suits)
 }
 END_TEST
 
-/* The proof takes two launches and two allocations. */
+/* The proofs take six launches and five allocations. */
 START_TEST(device__that_fails_leaves_the_tile_to_the_cpu)
 {
-    static const char *const faults[][3] = {{"STAND_IN_LOST_AFTER_LAUNCHES", "4", "launch failure"},
-                                            {"STAND_IN_LOST_AFTER_LAUNCHES", "5", "launch failure"},
-                                            {"STAND_IN_LOST_AFTER_LAUNCHES", "6", "launch failure"},
+    static const char *const faults[][3] = {{"STAND_IN_LOST_AFTER_LAUNCHES", "6", "launch failure"},
+                                            {"STAND_IN_LOST_AFTER_LAUNCHES", "7", "launch failure"},
+                                            {"STAND_IN_LOST_AFTER_LAUNCHES", "8", "launch failure"},
                                             {"STAND_IN_FULL_AFTER", "5", "for some tiles"},
                                             {"STAND_IN_FULL_AFTER", "6", "for some tiles"},
                                             {"STAND_IN_MEMORY_MIB", "3", "for some tiles"}};

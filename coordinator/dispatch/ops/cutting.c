@@ -2,8 +2,19 @@
 #include <coordinator/dispatch/ops/cutting.h>
 
 #include <cluster/util/numbers.h>
+#include <nn/internal/ordered.h>
 
 enum { KEPT_USES = 64 }; /* over which the transfer of a kept operand is spread */
+
+/* These affect no bits.  A square tile has two blocks for each multiprocessor of a large card.  Its
+ * launch has 2^34 multiplications, so a thread soon notices that it is cancelled. */
+enum {
+    DEVICE_EDGE = 2048,
+    DEVICE_PANEL_LEN = 32 << 20,
+    DEVICE_STACK_FACTOR = 16, /* on the matrices in a tile of the CPU */
+    DEVICE_THIN_MAX = 128,    /* rows or columns of a result that has only one large panel */
+    DEVICE_THIN_TERMS = 4096
+};
 
 const double tile_cost_max = 0x1p37; /* a second or two, for others' turn to come */
 const double slice_cost_max = 0x1p33;
@@ -37,6 +48,35 @@ struct tiling cut_to_fit(const struct block *whole, uint64_t edge, uint64_t memo
     while (edge > 1 && plan_memory(whole, cut_as_wide(whole, edge, cut)) > memory / 2)
         edge /= 2;
     return cut_as_wide(whole, edge, cut);
+}
+
+static uint64_t device_panel_elements(const struct block *whole)
+{
+    const uint64_t panels = min(whole->m, whole->n) <= DEVICE_THIN_MAX ? 2 : 1;
+
+    return panels * DEVICE_PANEL_LEN / block_item(whole);
+}
+
+struct tiling cut_for_device(const struct block *whole, struct tiling ordered)
+{
+    const uint64_t vectors = min(whole->m, whole->n);
+    const uint64_t thin_edge =
+        device_panel_elements(whole) / max(min(whole->k, DEVICE_THIN_TERMS), vectors);
+    const uint64_t edge = vectors <= DEVICE_THIN_MAX ? thin_edge : DEVICE_EDGE;
+    struct tiling tiling = ordered;
+
+    if (ordered.batch > 1)
+        tiling.batch = min(whole->batch, DEVICE_STACK_FACTOR * ordered.batch);
+    tiling.m = max(ordered.m, cut_even_part(whole->m, edge));
+    tiling.n = max(ordered.n, cut_even_part(whole->n, edge));
+    return tiling;
+}
+
+uint64_t cut_device_terms(const struct block *whole, struct tiling tiling)
+{
+    const uint64_t terms = device_panel_elements(whole) / tiling.batch / max(tiling.m, tiling.n);
+
+    return max(terms / NN_CHAIN_TERMS, 1) * NN_CHAIN_TERMS;
 }
 
 double cut_sent_len(const struct block *whole, const bool kept[2], const struct capacity *capacity)

@@ -60,6 +60,12 @@ struct tiling cut_as_wide(const struct block *whole, uint64_t edge, cut_fn *cut)
 /* The same, but it halves the edge until two tiles fit `memory`. */
 struct tiling cut_to_fit(const struct block *whole, uint64_t edge, uint64_t memory, cut_fn *cut);
 
+/* Larger tiles for a product on this process's device.  They keep the slices and the segments. */
+struct tiling cut_for_device(const struct block *whole, struct tiling ordered);
+
+/* The terms that this process's device takes in one launch, which are whole chains. */
+uint64_t cut_device_terms(const struct block *whole, struct tiling tiling);
+
 /* The bytes of the operands on the link, with those of a kept one spread over its likely uses. */
 double cut_sent_len(const struct block *whole, const bool kept[2], const struct capacity *capacity);
 

@@ -5,9 +5,12 @@
 #include <blocks/device_tile.h>
 #include <blocks/elements.h>
 #include <cluster/util/numbers.h>
+#include <coordinator/dispatch/ops/cutting.h>
 
 #include <math.h>
 #include <stdlib.h>
+
+enum { LARGE_SLICE_LEN = 32 << 20 }; /* of A, B and C.  The slices of the CPU have less */
 
 double dense_returned_len(const struct block *whole, struct tiling tiling)
 {
@@ -52,31 +55,44 @@ static bool load_for_device(void *io, enum block_side side, struct tile *slice,
     return !tile_io_load_operand(io, side, slice, data);
 }
 
-/* false: the CPU must compute the whole tile.  It meets any error of the operands again. */
-static bool compute_on_device(struct tile_io *io, const struct tile *tile, void *c)
+/* `slice_terms` and `range_terms` may be 0 for all.  false: the CPU must compute the whole tile. It
+ * meets any error of the operands again. */
+static bool compute_on_device(struct tile_io *io, const struct tile *tile, uint64_t slice_terms,
+                              uint64_t range_terms, void *c)
 {
     const struct operation *operation = io->operation;
     const struct device_operands operands = {
         .owners = {operation->device_owners[BLOCK_A], operation->device_owners[BLOCK_B]},
+        .data.c = c,
+        .range_terms = range_terms,
         .load = load_for_device,
         .context = io};
+    const struct tiling tiling = {.slice = slice_terms};
+    const struct block first = tile_slice(tile, tiling, 0).block;
+    const size_t len =
+        block_len(&first, BLOCK_A) + block_len(&first, BLOCK_B) + block_len(&first, BLOCK_C);
+    struct device_panels *if_large =
+        len > LARGE_SLICE_LEN ? matrix_device_panels(io->context->device) : NULL;
     struct device_tile on_device = {.sum = NULL};
+    bool is_added = true;
 
-    for (uint64_t i = 0; i < tile_slices(tile, operation->tiling); i++) {
-        const struct tile slice = tile_slice(tile, operation->tiling, i);
+    device_panels_begin_large(if_large);
+    for (uint64_t i = 0; i < tile_slices(tile, tiling) && is_added; i++) {
+        const struct tile slice = tile_slice(tile, tiling, i);
 
-        if (operation->cancelled ||
-            !device_tile_add(&on_device, io->context->device, &slice, &operands)) {
-            device_tile_close(&on_device);
-            return false;
-        }
+        is_added = !operation->cancelled &&
+                   device_tile_add(&on_device, io->context->device, &slice, &operands);
     }
-    return device_tile_fetch(&on_device, tile, c);
+    device_tile_close(&on_device);
+    device_panels_end_large(if_large);
+    return is_added;
 }
 
 static const char *compute_slices(struct tile_io *io, const struct tile *tile, void *c)
 {
-    if (tile->block.is_ordered && compute_on_device(io, tile, c))
+    if (tile->block.is_ordered &&
+        compute_on_device(io, tile, cut_device_terms(&io->operation->block, io->operation->tiling),
+                          0, c))
         return NULL;
     const uint64_t slices = tile_slices(tile, io->operation->tiling);
     double *sums;
@@ -107,6 +123,43 @@ const char *dense_compute(struct tile_io *io, struct scratch *result, uint64_t i
     tile.panels[BLOCK_C] = panel_packed(&tile.panels[BLOCK_C]);
     error = compute_slices(io, &tile, packed);
     return error ? error : tile_io_store(io, idx, packed);
+}
+
+/* Lengthens the tile's inner dimension to `k`. */
+static void extend(struct tile *tile, uint64_t k)
+{
+    for (enum block_side side = BLOCK_A; side <= BLOCK_B; side++) {
+        if (tile->block.transposed[side] == (side == BLOCK_B))
+            tile->panels[side].row_len = k * block_stored_item(&tile->block, side);
+        else
+            tile->panels[side].rows = k;
+    }
+    tile->block.k = k;
+}
+
+const char *dense_compute_segments(struct tile_io *io, struct scratch *result, uint64_t first,
+                                   uint64_t count)
+{
+    const struct operation *operation = io->operation;
+    const uint64_t step = operation->blocks / tiling_segments(&operation->block, operation->tiling);
+    struct tile joined = operation_tile(operation, first);
+    const struct tile last = operation_tile(operation, first + (count - 1) * step);
+    const size_t len = block_len(&joined.block, BLOCK_C);
+    uint8_t *sums = scratch_reserve(result, count * len);
+    const char *error = NULL;
+
+    extend(&joined, (count - 1) * operation->tiling.segment + last.block.k);
+    joined.panels[BLOCK_C] = (struct panel){0, count, len, len};
+    io->tiles_ahead = count - 1;
+    const bool is_done = sums && compute_on_device(io, &joined, 0, operation->tiling.segment, sums);
+
+    for (uint64_t i = 0; i < count && !error; i++) {
+        const uint64_t idx = first + i * step;
+
+        io->tiles_ahead = count - 1 - i;
+        error = is_done ? tile_io_store(io, idx, sums + i * len) : dense_compute(io, result, idx);
+    }
+    return error;
 }
 
 const char *dense_store(struct tile_io *io, struct local_task *task)

@@ -27,7 +27,7 @@ int gradwire_compute_plan_on_card(struct nn_foreign_product *product)
         return error_set(GRADWIRE_EINVAL, "invalid shape (allowed: sizes of 1 to %d)", INT32_MAX);
     local_run_fold_stack(&block);
     const struct tiling tiling = plan_exact(&block);
-    product->range_terms = tiling_segments(&block, tiling) > 1 ? tiling.segment : block.k;
+    product->shape.range_terms = tiling_segments(&block, tiling) > 1 ? tiling.segment : block.k;
     return 0;
 }
 

@@ -3,8 +3,8 @@
 #define NN_INTERNAL_DEVICE_PRODUCT_H
 
 /*
- * The product of ordered.h on a device.  Unless a call says otherwise, it returns when the device
- * has finished, and fails as in lane.h.  This header is not installed.
+ * The product of ordered.h on a device.  Copies and products are only queued.  Calls fail as in
+ * lane.h.  This header is not installed.
  */
 #include "lane.h"
 
@@ -15,10 +15,15 @@ struct device_memory;
 int nn_lane_allocate(struct nn_lane *lane, uint64_t len, struct device_memory **out);
 void nn_lane_release(struct nn_lane *lane, struct device_memory *memory);
 
-/* The lane's pinned buffer, with at least `len` bytes.  The next two copy its start. */
+/* The lane's pinned buffer, with at least `len` bytes.  The lane must have no work queued. */
 int nn_lane_stage(struct nn_lane *lane, size_t len, void **out);
-int nn_lane_upload(struct nn_lane *lane, struct device_memory *memory, size_t len);
-int nn_lane_download(struct nn_lane *lane, struct device_memory *memory, size_t len);
+
+/* `staged` lies in that buffer, and is in use until nn_lane_finish. */
+int nn_lane_upload(struct nn_lane *lane, struct device_memory *memory, void *staged, size_t len);
+int nn_lane_download(struct nn_lane *lane, struct device_memory *memory, void *staged, size_t len);
+
+/* Returns when all of the lane's work has ended. */
+int nn_lane_finish(struct nn_lane *lane);
 
 /* Distances in elements: between matrices, between the rows of A or the columns of B, and between
  * terms. */
@@ -26,12 +31,13 @@ struct nn_factor_strides {
     uint64_t matrix, outer, term;
 };
 
-/* C (count, m, n) has no gaps.  m, n and k are 1 to INT32_MAX. */
+/* C (ranges, count, m, n) has no gaps.  m, n and k are 1 to INT32_MAX. */
 struct nn_device_product {
     uint64_t count, m, n, k;
     struct nn_factor_strides strides[2];
     bool f64;
-    bool adds; /* to C */
+    bool adds;            /* to C */
+    uint64_t range_terms; /* each range of so many terms has a product of its own; 0: all terms */
 };
 
 /* `memories` has A, B and C.  After NN_ENOMEM, C is unchanged. */
@@ -43,13 +49,11 @@ struct nn_foreign_product {
     struct nn_device_product shape; /* it does not add */
     uint64_t a, b, c;               /* addresses on the card */
     void *stream;
-    /* If this is less than k, each range of so many terms is a product of its own in `partials`,
-     * which is (ranges, count, m, n).  They are then added as by nn_weighted_sum. */
-    uint64_t range_terms;
+    /* With several ranges, it gets their products, which are then added as by nn_weighted_sum. */
     uint64_t partials;
 };
 
-/* For CUDA only.  It returns as soon as the work is queued. */
+/* For CUDA only. */
 int nn_lane_multiply_foreign(struct nn_lane *lane, const struct nn_foreign_product *product);
 
 /* Compares the device with the CPU in both types.  NN_EDEVICE: they differ. */

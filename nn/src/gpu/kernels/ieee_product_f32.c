@@ -2,10 +2,16 @@
 typedef float real;
 #define REAL_FMA FMA
 #include "ieee_product.h"
+#include "ieee_thin.h"
 
 KERNEL_WITH_INPUTS(ieee_product_f32, ieee_product_job, IEEE_THREADS, 2)
 {
     multiply((GLOBAL real *)memory, first_input, second_input, (SHARED real *)shared, job);
+}
+
+KERNEL_WITH_INPUTS(ieee_thin_f32, ieee_product_job, IEEE_THIN_THREADS, 3)
+{
+    multiply_thin((GLOBAL real *)memory, first_input, second_input, (SHARED real *)shared, job);
 }
 
 KERNEL_WITH_INPUTS(ieee_total_f32, ieee_total_job, IEEE_THREADS, 1)

@@ -15,6 +15,14 @@ enum {
     IEEE_SHARED_ELEMENTS = 2 * 2 * IEEE_DEPTH * IEEE_LINE /* two stages of two operands */
 };
 
+/* A *thin* product has few rows or few columns, which are its *vectors*. */
+enum {
+    IEEE_THIN_VECTORS_MAX = 8,
+    IEEE_THIN_THREADS = 128,   /* each has one row or column of the other operand */
+    IEEE_THIN_STAGE_LEN = 128, /* bytes of such a row or column in shared memory */
+    IEEE_THIN_LINE = IEEE_THIN_THREADS + IEEE_THIN_VECTORS_MAX + 1 /* odd, for the banks */
+};
+
 /* `outer` is the distance between the rows of A, or between the columns of B. */
 struct ieee_operand {
     uint64_t at, matrix, outer, term;

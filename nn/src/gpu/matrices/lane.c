@@ -87,7 +87,7 @@ int lane_fail(struct nn_lane *lane, const char *what)
     return driver_fail(lane->queue, NN_EDEVICE, "%s %s", lane->queue->name, what);
 }
 
-int lane_finish(struct nn_lane *lane)
+int nn_lane_finish(struct nn_lane *lane)
 {
     const int err = lane->queue->driver->mark(lane->queue, 0);
 

@@ -21,7 +21,4 @@ int lane_reserve(struct nn_lane *lane, uint64_t memory_len, size_t host_len);
 /* For wrong results.  `what` follows the device's name.  Returns NN_EDEVICE. */
 int lane_fail(struct nn_lane *lane, const char *what);
 
-/* Returns when all of its work has ended. */
-int lane_finish(struct nn_lane *lane);
-
 #endif

@@ -26,20 +26,15 @@ int nn_lane_stage(struct nn_lane *lane, size_t len, void **out)
     return err;
 }
 
-int nn_lane_upload(struct nn_lane *lane, struct device_memory *memory, size_t len)
+int nn_lane_upload(struct nn_lane *lane, struct device_memory *memory, void *staged, size_t len)
 {
-    const struct device_copy copy = {.memory = memory, .host = lane->host.bytes, .len = len};
-    const int err = lane->queue->driver->upload(lane->queue, &copy);
-
-    return err ? err : lane_finish(lane);
+    return lane->queue->driver->upload(lane->queue, &(struct device_copy){memory, 0, staged, len});
 }
 
-int nn_lane_download(struct nn_lane *lane, struct device_memory *memory, size_t len)
+int nn_lane_download(struct nn_lane *lane, struct device_memory *memory, void *staged, size_t len)
 {
-    const struct device_copy copy = {.memory = memory, .host = lane->host.bytes, .len = len};
-    const int err = lane->queue->driver->download(lane->queue, &copy);
-
-    return err ? err : lane_finish(lane);
+    return lane->queue->driver->download(lane->queue,
+                                         &(struct device_copy){memory, 0, staged, len});
 }
 
 static size_t item_of(const struct nn_device_product *product)
@@ -54,13 +49,16 @@ static struct ieee_operand operand_of(struct nn_factor_strides strides)
 
 static struct ieee_product_job job_of(const struct nn_device_product *product)
 {
+    const uint64_t range_terms = product->range_terms > 0 ? product->range_terms : product->k;
+
     return (struct ieee_product_job){.a = operand_of(product->strides[0]),
                                      .b = operand_of(product->strides[1]),
+                                     .c_range = product->count * product->m * product->n,
                                      .rows = (uint32_t)product->m,
                                      .cols = (uint32_t)product->n,
                                      .terms = (uint32_t)product->k,
-                                     .range_terms = (uint32_t)product->k,
-                                     .launch_terms = (uint32_t)product->k,
+                                     .range_terms = (uint32_t)range_terms,
+                                     .launch_terms = (uint32_t)range_terms,
                                      .row_tiles = (uint32_t)div_ceil(product->m, IEEE_SIDE),
                                      .adds = product->adds,
                                      .is_aligned = product->n * item_of(product) % 16 == 0};
@@ -70,6 +68,7 @@ static struct ieee_product_job job_of(const struct nn_device_product *product)
 static struct launch launch_of(const struct nn_device_product *product, struct ieee_product_job job,
                                uint64_t first)
 {
+    const bool is_thin = size_min(job.rows, job.cols) <= IEEE_THIN_VECTORS_MAX;
     struct launch launch = {
         .grid = {job.row_tiles * (uint32_t)div_ceil(job.cols, IEEE_SIDE),
                  (uint32_t)size_min(product->count - first, KERNEL_GRID_SIDE_MAX),
@@ -78,7 +77,13 @@ static struct launch launch_of(const struct nn_device_product *product, struct i
         .shared_floats = (uint32_t)(IEEE_SHARED_ELEMENTS * item_of(product) / sizeof(float)),
         .job_len = sizeof job};
 
-    snprintf(launch.kernel, sizeof launch.kernel, "ieee_product_f%d", product->f64 ? 64 : 32);
+    if (is_thin) {
+        launch.grid[0] = (uint32_t)div_ceil(size_max(job.rows, job.cols), IEEE_THIN_THREADS);
+        launch.threads = IEEE_THIN_THREADS;
+        launch.shared_floats = IEEE_THIN_STAGE_LEN / sizeof(float) * IEEE_THIN_LINE;
+    }
+    snprintf(launch.kernel, sizeof launch.kernel, "ieee_%s_f%d", is_thin ? "thin" : "product",
+             product->f64 ? 64 : 32);
     job.a.at += first * job.a.matrix;
     job.b.at += first * job.b.matrix;
     job.c_at += first * product->m * product->n;
@@ -102,8 +107,6 @@ int nn_lane_multiply(struct nn_lane *lane, const struct nn_device_product *produ
         if (err && first > 0)
             err = NN_EDEVICE; /* a part of C has changed */
     }
-    if (err == 0)
-        err = lane_finish(lane) == 0 ? NN_OK : NN_EDEVICE;
     return err;
 }
 
@@ -130,12 +133,10 @@ static int queue_ranges(struct nn_device *queue, const struct nn_foreign_product
     struct ieee_product_job job = job_of(shape);
     int err = NN_OK;
 
-    job.range_terms = (uint32_t)product->range_terms;
-    job.c_range = shape->count * shape->m * shape->n;
     job.is_aligned &= places.memory % 16 == 0;
-    for (uint64_t term = 0; term < product->range_terms; term += step) {
+    for (uint64_t term = 0; term < job.range_terms; term += step) {
         job.first_term = (uint32_t)term;
-        job.launch_terms = (uint32_t)size_min(step, product->range_terms - term);
+        job.launch_terms = (uint32_t)size_min(step, job.range_terms - term);
         job.adds = term > 0;
         for (uint64_t first = 0; first < shape->count && err == 0; first += KERNEL_GRID_SIDE_MAX) {
             const struct launch launch = launch_of(shape, job, first);
@@ -150,7 +151,7 @@ int nn_lane_multiply_foreign(struct nn_lane *lane, const struct nn_foreign_produ
 {
     const struct nn_device_product *shape = &product->shape;
     const struct ieee_total_job job = {shape->count * shape->m * shape->n,
-                                       div_ceil(shape->k, product->range_terms)};
+                                       div_ceil(shape->k, job_of(shape).range_terms)};
 
     assert(lane->queue->driver->launch_foreign);
     assert(!shape->adds);

@@ -3,6 +3,7 @@
 #include "nn/internal/device_product.h"
 
 #include "../../base/thread.h"
+#include "../kernels/ieee_product_jobs.h"
 #include "lane.h"
 #include "nn/internal/ordered.h"
 
@@ -10,7 +11,12 @@
 #include <math.h>
 #include <string.h>
 
-enum { ORDER = 4, TERMS = NN_CHAIN_TERMS + 3, ELEMENTS = ORDER * TERMS };
+enum {
+    ORDER = IEEE_THIN_VECTORS_MAX + 1,
+    THIN_ROWS = 4,
+    TERMS = NN_CHAIN_TERMS + 3,
+    ELEMENTS = ORDER * TERMS
+};
 
 /* Row 1 of X has only subnormal numbers, and row 2 has an infinity and a NaN. */
 static void invent(void *x, bool f64)
@@ -29,13 +35,13 @@ static void invent(void *x, bool f64)
     }
 }
 
-/* It computes XX'. */
+/* It computes the first rows of XX', whose number decides the kernel. */
 static int compare(struct nn_lane *lane, struct device_memory *const memories[3], bool f64,
-                   bool *is_equal)
+                   size_t count, bool *is_equal)
 {
-    const size_t item = f64 ? sizeof(double) : sizeof(float), c_len = item * ORDER * ORDER;
+    const size_t item = f64 ? sizeof(double) : sizeof(float), c_len = item * count * ORDER;
     const struct nn_factor_strides rows = {.outer = TERMS, .term = 1};
-    const struct nn_device_product product = {1, ORDER, ORDER, TERMS, {rows, rows}, .f64 = f64};
+    const struct nn_device_product product = {1, count, ORDER, TERMS, {rows, rows}, .f64 = f64};
     double expected[ORDER * ORDER];
     void *staged = NULL;
     int err = nn_lane_stage(lane, sizeof(double) * ELEMENTS, &staged);
@@ -50,11 +56,14 @@ static int compare(struct nn_lane *lane, struct device_memory *const memories[3]
         .b = staged, .c = expected, .lda = TERMS, .ldb = TERMS, .ldc = ORDER};
     nn_multiply_ordered(&(struct nn_products){.first = gemm, .count = 1});
 
-    err = nn_lane_upload(lane, memories[0], item * ELEMENTS);
+    err = nn_lane_upload(lane, memories[0], staged, item * ELEMENTS);
     if (err == 0)
         err = nn_lane_multiply(lane, &product, memories);
     if (err == 0)
-        err = nn_lane_download(lane, memories[2], c_len);
+        err = nn_lane_download(lane, memories[2], staged, c_len);
+    const int finished = nn_lane_finish(lane);
+
+    err = err ? err : finished;
     *is_equal = err == 0 && memcmp(staged, expected, c_len) == 0;
     return err;
 }
@@ -67,8 +76,9 @@ int nn_lane_prove_products(struct nn_lane *lane, struct nn_error *error)
 
     if (err == 0)
         err = nn_lane_allocate(lane, sizeof(double) * ORDER * ORDER, &c);
-    for (int f64 = 0; f64 <= 1 && err == 0 && is_equal; f64++)
-        err = compare(lane, (struct device_memory *[]){x, x, c}, f64, &is_equal);
+    for (int i = 0; i < 4 && err == 0 && is_equal; i++)
+        err = compare(lane, (struct device_memory *[]){x, x, c}, i % 2, i < 2 ? ORDER : THIN_ROWS,
+                      &is_equal);
     if (err == 0 && !is_equal)
         err = lane_fail(lane, "does not give the CPU's results in a matrix product");
     if (err)

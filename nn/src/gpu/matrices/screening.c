@@ -5,6 +5,7 @@
 #include "../../base/sizes.h"
 #include "../kernels/screen_jobs.h"
 #include "lane.h"
+#include "nn/internal/device_product.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -118,7 +119,7 @@ static int download(const struct nn_screen *screen, void *host, size_t len)
     const struct device_copy copy = {screen->lane->memory, offset_of(screen, host), host, len};
     const int err = screen->lane->queue->driver->download(screen->lane->queue, &copy);
 
-    return err ? err : lane_finish(screen->lane);
+    return err ? err : nn_lane_finish(screen->lane);
 }
 
 int nn_screen_send_rows(const struct nn_screen *screen)
@@ -128,7 +129,7 @@ int nn_screen_send_rows(const struct nn_screen *screen)
 
     for (size_t side = 0; side < sides && err == 0; side++)
         err = upload(screen, screen->rows[side], screen->shape.counts[side] * screen->row_len);
-    return err ? err : lane_finish(screen->lane);
+    return err ? err : nn_lane_finish(screen->lane);
 }
 
 static struct screen_side side_of(const struct nn_screen *screen,
