@@ -20,6 +20,9 @@
 #   STAND_IN_SEED=0                 of the orders of launches, blocks and threads; read once
 #   STAND_IN_EAGER=1                queued work runs at once, instead of when the host waits
 #   STAND_IN_COUNTS=1               the process prints its launches, copies, waits and time at exit
+#   STAND_IN_PTX=1                  an interpreter executes the embedded PTX, instead of the C source
+#   STAND_IN_PROFILE=1              the process prints the runs of each kernel at exit, and with
+#                                   STAND_IN_PTX the instructions of its warps, by kind
 #   STAND_IN_INSTANT_AFTER=N        the cards take no time after N launches; read once
 #   STAND_IN_MISMATCH=1             the driver cannot start, as its kernel module has another version
 #   STAND_IN_FAULTY_CARD=N          the following concern only this card, instead of all
@@ -30,15 +33,18 @@
 #   STAND_IN_FULL_AFTER=N           N allocations succeed, whether on the card or pinned
 #   STAND_IN_LOST_AFTER_LAUNCHES=N  it is lost after it has run N graphs
 #   STAND_IN_LOST_AFTER_CALLS=N     it is lost after N calls; opening it takes 6
-#   STAND_IN_WRONG_BITS=1           it rounds towards zero; with 2, it keeps subnormal numbers
+#   STAND_IN_WRONG_BITS=1           it rounds towards zero; with 2 it always keeps subnormal numbers,
+#                                   and with 3 it always flushes them
 
 set(nn_source ${PROJECT_SOURCE_DIR}/nn/src)
 file(GLOB kernel_sources CONFIGURE_DEPENDS ${nn_source}/gpu/kernels/*.c)
 list(APPEND kernel_sources kernels/test_kernels.c)
+file(GLOB interpreter_sources CONFIGURE_DEPENDS stand_in/ptx/*.c)
 
 # It has its own checks and no sanitizer, so that its fibers work and any program can load it.
 add_library(stand_in SHARED stand_in/base.c stand_in/driver.c stand_in/fiber.c stand_in/graph.c
-  stand_in/guarded.c stand_in/launch.c stand_in/meter.c ${nn_source}/base/thread.c ${kernel_sources})
+  stand_in/guarded.c stand_in/launch.c stand_in/meter.c stand_in/order.c ${interpreter_sources}
+  ${nn_source}/base/thread.c ${kernel_sources})
 target_include_directories(stand_in PRIVATE stand_in ${PROJECT_SOURCE_DIR} ${PROJECT_SOURCE_DIR}/nn/include)
 get_target_property(warnings gradwire_options INTERFACE_COMPILE_OPTIONS)
 list(FILTER warnings EXCLUDE REGEX "sanitize")
@@ -49,13 +55,18 @@ set_target_properties(stand_in PROPERTIES OUTPUT_NAME cuda SUFFIX .so.1 C_VISIBI
   LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/stand-in)
 
 set(kernel_options -g0 -fsanitize=alignment -fno-sanitize-recover=alignment)
+set(interpreter_options -O3 -Wno-missing-field-initializers)
 if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64" AND NOT CMAKE_CROSSCOMPILING)
   file(STRINGS /proc/cpuinfo fma_flags REGEX "^flags.* fma " LIMIT_COUNT 1)
   if(fma_flags)
     list(APPEND kernel_options -mfma)
   endif()
+  if(fma_flags MATCHES " avx2 ")
+    list(APPEND interpreter_options -mfma -mavx2)
+  endif()
 endif()
 set_source_files_properties(${kernel_sources} PROPERTIES COMPILE_OPTIONS "${kernel_options}")
+set_source_files_properties(${interpreter_sources} PROPERTIES COMPILE_OPTIONS "${interpreter_options}")
 
 function(gradwire_use_stand_in)
   cmake_parse_arguments(PARSE_ARGV 0 T "ONLY" "" "")

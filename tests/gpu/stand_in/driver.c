@@ -11,6 +11,7 @@
 #include "graph.h"
 #include "meter.h"
 #include "nn/src/gpu/drivers/cuda_api.h"
+#include "ptx/ptx.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -71,6 +72,13 @@ struct stream {
 struct event {
     struct stream *stream; /* NULL until it is recorded */
     uint64_t position;     /* in that stream */
+};
+
+/* It has one kernel, so it also serves as the handle of that function. */
+struct module {
+    struct host_kernel *kernel;  /* NULL until its function is asked for */
+    struct ptx_program *program; /* NULL without STAND_IN_PTX */
+    char image[];                /* PTX, or in a build without PTX the kernel's name */
 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
@@ -540,7 +548,6 @@ unsigned stand_in_event_destroy(cuda_event event)
 
 /* ---------- modules and graphs ---------- */
 
-/* A module is a copy of its image, which is PTX, or in a build without PTX the kernel's name. */
 unsigned stand_in_module_load(cuda_module *module, const void *image, unsigned option_count,
                               unsigned *options, /* NOLINT(readability-non-const-parameter) */
                               void **values)
@@ -549,16 +556,22 @@ unsigned stand_in_module_load(cuda_module *module, const void *image, unsigned o
     const size_t len = strlen(image) + 1;
 
     (void)option_count, (void)options, (void)values;
-    if (!card->is_lost)
-        *module = memcpy(create(card, len), image, len);
+    if (!card->is_lost) {
+        struct module *loaded = create(card, sizeof *loaded + len);
+
+        memcpy(loaded->image, image, len);
+        loaded->program = setting("PTX", 0) ? ptx_load(image) : NULL;
+        *module = (cuda_module)loaded;
+    }
     return end_on_card(card);
 }
 
 unsigned stand_in_module_function(cuda_function *function, cuda_module module, const char *name)
 {
     const struct card *card = begin_on_card();
-    const char *image = (const char *)module;
-    const struct host_kernel *kernel = launch_find_kernel(name);
+    struct module *loaded = (struct module *)module;
+    const char *image = loaded->image;
+    struct host_kernel *kernel = launch_find_kernel(name);
     char entry[128], bound[32];
 
     if (!kernel)
@@ -567,7 +580,8 @@ unsigned stand_in_module_function(cuda_function *function, cuda_module module, c
     snprintf(bound, sizeof bound, ".maxntid %u\n", kernel->thread_count);
     if (strcmp(image, name) != 0 && !(strstr(image, entry) && strstr(image, bound)))
         die("the PTX of %s lacks its entry, or has a different number of threads", name);
-    *function = pointer_of((uintptr_t)kernel);
+    loaded->kernel = kernel;
+    *function = (cuda_function)loaded;
     return end_on_card(card);
 }
 
@@ -609,7 +623,9 @@ static struct graph_node *add_launch(struct card *card, struct graph *graph,
                                      const struct cuda_kernel_node *kernel)
 {
     const void *memory = pointer_of(*(const cuda_address *)kernel->arguments[0]);
-    struct host_launch launch = {.kernel = (const struct host_kernel *)kernel->function,
+    const struct module *module = (const struct module *)kernel->function;
+    struct host_launch launch = {.kernel = module->kernel,
+                                 .program = module->program,
                                  .grid = {kernel->grid[0], kernel->grid[1], kernel->grid[2]},
                                  .shared_len = kernel->shared_len,
                                  .memory = find_allocation(card, memory, 1, false)->memory};
@@ -617,7 +633,7 @@ static struct graph_node *add_launch(struct card *card, struct graph *graph,
     check_limits(launch.kernel, kernel);
     for (size_t i = 0; launch.kernel->has_inputs && i < 2; i++) {
         launch.inputs[i] = pointer_of(*(const cuda_address *)kernel->arguments[2 + i]);
-        find_allocation(card, launch.inputs[i], 1, false);
+        launch.input_memories[i] = find_allocation(card, launch.inputs[i], 1, false)->memory;
     }
     memcpy(launch.job, kernel->arguments[1], launch.kernel->job_len);
     return graph_add(graph, &launch);

@@ -13,6 +13,7 @@ struct host_kernel {
     size_t job_len;
     uint32_t thread_count;
     bool has_inputs;
+    uint64_t runs;
     struct host_kernel *next;
 };
 
@@ -46,8 +47,8 @@ void copy_floats_async(float *to, const float *from, int count, bool is_real);
     }                                                                                              \
     __attribute__((constructor)) static void name##_add(void)                                      \
     {                                                                                              \
-        static struct host_kernel kernel = {TEXT_OF(name), name##_thread, sizeof(struct type),     \
-                                            (threads),     false,         NULL};                   \
+        static struct host_kernel kernel = {                                                       \
+            TEXT_OF(name), name##_thread, sizeof(struct type), (threads), false, 0, NULL};         \
         host_add_kernel(&kernel);                                                                  \
     }                                                                                              \
     INLINE void name##_body(MAYBE_UNUSED float *memory, MAYBE_UNUSED float *shared,                \
@@ -62,8 +63,8 @@ void copy_floats_async(float *to, const float *from, int count, bool is_real);
     }                                                                                              \
     __attribute__((constructor)) static void name##_add(void)                                      \
     {                                                                                              \
-        static struct host_kernel kernel = {TEXT_OF(name), name##_thread, sizeof(struct type),     \
-                                            (threads),     true,          NULL};                   \
+        static struct host_kernel kernel = {                                                       \
+            TEXT_OF(name), name##_thread, sizeof(struct type), (threads), true, 0, NULL};          \
         host_add_kernel(&kernel);                                                                  \
     }                                                                                              \
     INLINE void name##_body(float *memory, MAYBE_UNUSED float *shared, const struct type job,      \

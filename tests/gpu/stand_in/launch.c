@@ -14,9 +14,13 @@
 #include "fiber.h"
 #include "nn/src/base/thread.h"
 #include "nn/src/gpu/drivers/kernel_table.h"
+#include "order.h"
+#include "ptx/ptx.h"
 
 #include <fenv.h>
+#include <inttypes.h>
 #include <signal.h>
+#include <stdio.h>
 #include <string.h>
 
 enum {
@@ -34,12 +38,6 @@ struct copy {
 struct thread {
     void *fiber; /* NULL until it starts */
     uint32_t copy_count, committed_groups;
-};
-
-/* Visits each number below `count` once, upwards or downwards from any of them. */
-struct order {
-    uint32_t count, current;
-    bool is_downwards;
 };
 
 struct host_position host_position;
@@ -64,9 +62,9 @@ void host_add_kernel(struct host_kernel *kernel)
     kernels = kernel;
 }
 
-const struct host_kernel *launch_find_kernel(const char *name)
+struct host_kernel *launch_find_kernel(const char *name)
 {
-    const struct host_kernel *kernel = kernels;
+    struct host_kernel *kernel = kernels;
 
     while (kernel && strcmp(kernel->name, name) != 0)
         kernel = kernel->next;
@@ -74,6 +72,14 @@ const struct host_kernel *launch_find_kernel(const char *name)
 }
 
 /* ---------- reports ---------- */
+
+__attribute__((destructor)) static void print_runs(void)
+{
+    if (!setting("PROFILE", 0))
+        return;
+    for (const struct host_kernel *kernel = kernels; kernel; kernel = kernel->next)
+        fprintf(stderr, "kernel=%s runs=%" PRIu64 "\n", kernel->name, kernel->runs);
+}
 
 static _Noreturn void die_at(const char *fault, const void *address)
 {
@@ -157,20 +163,6 @@ void host_wait_for_copies(uint32_t groups_left)
 
 /* ---------- the threads of a block ---------- */
 
-static struct order order_draw(uint32_t count)
-{
-    return (struct order){count, random_below(count), random_below(2)};
-}
-
-static uint32_t order_next(struct order *order)
-{
-    if (order->is_downwards)
-        order->current = (order->current ? order->current : order->count) - 1;
-    else
-        order->current = order->current + 1 == order->count ? 0 : order->current + 1;
-    return order->current;
-}
-
 static void run_thread(void)
 {
     const struct host_launch *launch = block.launch;
@@ -245,39 +237,45 @@ static void run_block(void)
 static void run_blocks(const struct host_launch *launch)
 {
     static struct guarded all_shared;
-    const uint32_t *grid = launch->grid;
-    const uint64_t count = (uint64_t)grid[0] * grid[1] * grid[2];
+    const struct sigaction report = {.sa_sigaction = on_segmentation_fault, .sa_flags = SA_SIGINFO};
+    struct sigaction earlier;
 
-    if (count > UINT32_MAX || (!all_shared.bytes && !guarded_open(&all_shared, SHARED_LEN_MAX)))
-        die("%s is too large for this host", launch->kernel->name);
+    if (!all_shared.bytes && !guarded_open(&all_shared, SHARED_LEN_MAX))
+        die("not enough memory");
+    sigaction(SIGSEGV, &report, &earlier);
     block.launch = launch;
     memcpy(host_position.inputs, launch->inputs, sizeof launch->inputs);
     block.shared = guarded_tail(all_shared, launch->shared_len);
-    struct order order = order_draw((uint32_t)count);
+    struct order order = order_of_grid(launch->grid);
     for (uint32_t i = 0; i < order.count; i++) {
-        const uint32_t idx = order_next(&order);
-
-        host_position.block[0] = idx % grid[0];
-        host_position.block[1] = idx / grid[0] % grid[1];
-        host_position.block[2] = idx / grid[0] / grid[1];
+        order_next_block(&order, launch->grid, host_position.block);
         run_block();
     }
+    sigaction(SIGSEGV, &earlier, NULL);
     if (guarded_has_overflowed(launch->memory))
         die("%s wrote beyond the global memory", launch->kernel->name);
 }
 
+static bool flushes(const struct host_kernel *kernel, enum arithmetic arithmetic)
+{
+    if (arithmetic == KEEPS_SUBNORMALS || arithmetic == FLUSHES_SUBNORMALS)
+        return arithmetic == FLUSHES_SUBNORMALS;
+    return !kernel_keeps_subnormals(kernel->name);
+}
+
 void launch_run(const struct host_launch *launch, enum arithmetic arithmetic)
 {
-    const struct sigaction report = {.sa_sigaction = on_segmentation_fault, .sa_flags = SA_SIGINFO};
-    struct sigaction earlier;
     fenv_t environment;
 
-    sigaction(SIGSEGV, &report, &earlier);
+    if (launch->program && arithmetic != IS_SOUND)
+        die("STAND_IN_WRONG_BITS does not work with STAND_IN_PTX");
     fegetenv(&environment);
     fesetround(arithmetic == ROUNDS_TOWARDS_ZERO ? FE_TOWARDZERO : FE_TONEAREST);
-    thread_flush_denormals(arithmetic != KEEPS_SUBNORMALS &&
-                           !kernel_keeps_subnormals(launch->kernel->name));
-    run_blocks(launch);
+    thread_flush_denormals(!launch->program && flushes(launch->kernel, arithmetic));
+    if (launch->program)
+        ptx_run(launch);
+    else
+        run_blocks(launch);
     fesetenv(&environment);
-    sigaction(SIGSEGV, &earlier, NULL);
+    launch->kernel->runs++;
 }
