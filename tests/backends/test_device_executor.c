@@ -123,6 +123,48 @@ static uint64_t gradient_hash(struct nn_executor *executor, const struct workloa
     return hash;
 }
 
+/* Returns the rows that are on the device before the first gradient. */
+static uint32_t check_preloaded_gradient(struct nn_device *device, const struct workload *workload,
+                                         bool lacks_a_row)
+{
+    const uint32_t batch = workload->config.batch_max;
+    uint64_t hashes[2];
+    uint32_t rows = 0;
+
+    for (int preloads = 0; preloads < 2; preloads++) {
+        struct nn_executor *executor = open_executor(device, workload);
+
+        executor->train.region.count -= lacks_a_row * executor->train.row_floats;
+        for (size_t slot = 0; preloads && slot < SLOTS; slot++) /* it then takes several pieces */
+            executor->slots[slot].rows.capacity = batch * executor->train.row_floats;
+        if (preloads)
+            ck_assert_int_eq(nn_executor_preload(executor), 0);
+        rows = executor->train.count;
+        ck_assert_int_eq(nn_executor_store(executor, NN_WEIGHTS, workload->weights), 0);
+        hashes[preloads] = gradient_hash(executor, workload, batch);
+        nn_executor_free(executor);
+    }
+    ck_assert_uint_eq(hashes[0], hashes[1]);
+    return rows;
+}
+
+START_TEST(executor__preloads_all_samples_or_none_and_changes_no_bit)
+{
+    struct nn_device *device = acquire();
+
+    for (uint64_t seed = 0; seed < 3; seed++) {
+        struct workload workload;
+
+        open_seed(&workload, seed);
+        ck_assert_uint_eq(check_preloaded_gradient(device, &workload, false),
+                          nn_dataset_count(workload.config.train));
+        ck_assert_uint_eq(check_preloaded_gradient(device, &workload, true), 0);
+        workload_close(&workload);
+    }
+    nn_device_release(device);
+}
+END_TEST
+
 START_TEST(executor__records_a_program_again_after_dropping_it)
 {
     enum { SIZES = CACHED_PROGRAMS + 2 };
@@ -309,6 +351,7 @@ int main(void)
 {
     const TTest *const tests[] = {
         executor__less_memory_changes_no_bit,
+        executor__preloads_all_samples_or_none_and_changes_no_bit,
         executor__records_a_program_again_after_dropping_it,
         executor__clips_as_the_cpu_where_the_order_of_the_squares_matters,
         proof__passes_on_a_sound_device,

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "nn/nn.h"
+#include "nn/src/dataset/order.h"
 
 #include <check.h>
 #include <stdlib.h>
@@ -81,6 +81,46 @@ START_TEST(order__mixes_the_whole_range)
 }
 END_TEST
 
+static void check_samples(struct order *order, uint64_t epoch, uint64_t position, size_t count)
+{
+    uint64_t *ids = calloc(count, sizeof *ids);
+    size_t same = 0;
+
+    ck_assert_ptr_nonnull(ids);
+    order_samples(order, epoch, position, count, ids);
+    for (size_t i = 0; i < count; i++)
+        same += ids[i] == nn_order(order->seed, epoch, order->count, position + i);
+    ck_assert_uint_eq(same, count);
+    free(ids);
+}
+
+START_TEST(order_samples__are_those_of_nn_order_in_any_sequence_of_epochs)
+{
+    static const uint64_t epochs[] = {0, 3, 3, 0};
+    static struct order order;
+
+    order_init(&order, 42, counts[_i]);
+    for (size_t i = 0; i < sizeof epochs / sizeof *epochs; i++) {
+        const uint64_t position = counts[_i] * i / 4;
+
+        check_samples(&order, epochs[i], position, counts[_i] - position);
+    }
+}
+END_TEST
+
+START_TEST(order_samples__are_those_of_nn_order_at_the_limit_of_the_table_and_beyond)
+{
+    const uint64_t limit = UINT64_C(1) << 2 * ORDER_TABLE_BITS;
+    const uint64_t large[] = {limit, limit + 1, UINT64_MAX};
+    static struct order order;
+
+    for (size_t i = 0; i < sizeof large / sizeof *large; i++) {
+        order_init(&order, i, large[i]);
+        check_samples(&order, 2, large[i] - 600, 600);
+    }
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("order");
@@ -95,6 +135,10 @@ int main(void)
     tcase_add_test(tests, order__differs_from_seed_to_seed);
     tcase_add_test(tests, order__is_the_same_on_every_machine);
     tcase_add_test(tests, order__mixes_the_whole_range);
+    tcase_add_loop_test(tests, order_samples__are_those_of_nn_order_in_any_sequence_of_epochs, 0,
+                        (int)(sizeof counts / sizeof counts[0]));
+    tcase_add_test(tests,
+                   order_samples__are_those_of_nn_order_at_the_limit_of_the_table_and_beyond);
     srunner_run_all(runner, CK_ENV);
     failed = srunner_ntests_failed(runner);
     srunner_free(runner);

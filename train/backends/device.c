@@ -357,11 +357,16 @@ static int prove(struct device_backend *device)
                              device->config.trains ? &device->config.leaves.optim : NULL);
 }
 
+static int preload(struct device_backend *device)
+{
+    return nn_executor_preload(device->executor);
+}
+
 static int prepare(struct device_backend *device, const atomic_bool *cancelled,
                    struct nn_error *error)
 {
     static int (*const stages[])(struct device_backend *) = {prove, take_memory, measure_gradients,
-                                                             measure_series};
+                                                             measure_series, preload};
     const size_t count = device->config.trains ? sizeof stages / sizeof *stages : 1;
     int err = open_executor(device, error);
 

@@ -9,14 +9,18 @@
  * is a bijection of [0, count).  The domain is below four times count: fewer than four turns are
  * expected.
  */
-#include "nn/nn.h"
+#include "order.h"
+
+#include "../base/sizes.h"
 
 #include <assert.h>
 
 enum {
-    ROUNDS = 6,
+    WALKS = 256,          /* that order_samples advances together */
     ORDER_DOMAIN = 0x6f72 /* keeps these counters apart from those of other uses of the seed */
 };
+
+static_assert(ORDER_ROUNDS % 2 == 0, "feistel_by_table takes two at a time");
 
 /* Half the bits, rounded up, that numbers below count need. */
 static unsigned half_bits(uint64_t count)
@@ -43,7 +47,7 @@ static uint64_t feistel(uint64_t seed, uint64_t epoch, unsigned half, uint64_t v
     uint32_t left = (uint32_t)(value >> half);
     uint32_t right = (uint32_t)value & mask;
 
-    for (unsigned round = 0; round < ROUNDS; round++) {
+    for (unsigned round = 0; round < ORDER_ROUNDS; round++) {
         uint32_t next = left ^ (round_bits(seed, epoch, round, right) & mask);
 
         left = right;
@@ -65,4 +69,81 @@ uint64_t nn_order(uint64_t seed, uint64_t epoch, uint64_t count, uint64_t positi
         value = feistel(seed, epoch, half, value);
     while (value >= count);
     return value;
+}
+
+void order_init(struct order *order, uint64_t seed, uint64_t count)
+{
+    order->seed = seed;
+    order->count = count;
+    order->has_table = false;
+}
+
+static void fill_table(struct order *order, uint64_t epoch, unsigned half)
+{
+    const uint32_t mask = (1u << half) - 1;
+
+    for (unsigned round = 0; round < ORDER_ROUNDS; round++) {
+        for (uint32_t right = 0; right <= mask; right++)
+            order->table[round << half | right] =
+                (uint16_t)(round_bits(order->seed, epoch, round, right) & mask);
+    }
+    order->epoch = epoch;
+    order->has_table = true;
+}
+
+static uint64_t feistel_by_table(const struct order *order, unsigned half, uint64_t value)
+{
+    const uint16_t *table = order->table;
+    uint32_t left = (uint32_t)(value >> half);
+    uint32_t right = (uint32_t)value & ((1u << half) - 1);
+
+    for (unsigned round = 0; round < ORDER_ROUNDS; round += 2) {
+        left ^= table[round << half | right];
+        right ^= table[(round + 1) << half | left];
+    }
+    return (uint64_t)left << half | right;
+}
+
+/* Every walk takes a turn before any takes the next.  The lookups then overlap, and no branch
+ * depends on where a walk ends. */
+static void walk_together(const struct order *order, unsigned half, uint64_t position, size_t count,
+                          uint64_t *ids)
+{
+    uint32_t unfinished[WALKS];
+
+    for (uint32_t i = 0; i < count; i++) {
+        ids[i] = position + i;
+        unfinished[i] = i;
+    }
+    while (count > 0) {
+        size_t outside = 0;
+
+        for (size_t k = 0; k < count; k++) {
+            const uint32_t i = unfinished[k];
+            const uint64_t image = feistel_by_table(order, half, ids[i]);
+
+            ids[i] = image;
+            unfinished[outside] = i;
+            outside += image >= order->count;
+        }
+        count = outside;
+    }
+}
+
+void order_samples(struct order *order, uint64_t epoch, uint64_t position, size_t count,
+                   uint64_t *ids)
+{
+    const unsigned half = half_bits(order->count);
+
+    assert(position <= order->count);
+    assert(count <= order->count - position);
+    if (half > ORDER_TABLE_BITS) {
+        for (size_t i = 0; i < count; i++)
+            ids[i] = nn_order(order->seed, epoch, order->count, position + i);
+        return;
+    }
+    if (!order->has_table || order->epoch != epoch)
+        fill_table(order, epoch, half);
+    for (size_t first = 0; first < count; first += WALKS)
+        walk_together(order, half, position + first, size_min(count - first, WALKS), ids + first);
 }

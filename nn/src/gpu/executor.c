@@ -303,6 +303,7 @@ int nn_executor_open(struct nn_executor **out, struct nn_device *device,
     row_store_init(&executor->train, config->batch_max > 0 ? config->train : NULL,
                    &config->normalize);
     row_store_init(&executor->test, config->test, &config->normalize);
+    order_init(&executor->order, config->seed, config->epoch_samples);
     int err = take_device_memory(executor, &needs);
 
     if (err == 0)

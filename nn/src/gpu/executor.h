@@ -6,6 +6,7 @@
  * A model on a device.  It has one allocation there: the resident regions, the memory of the
  * program that is running, streamed samples, and the samples that stay.
  */
+#include "../dataset/order.h"
 #include "kernels/hash_jobs.h"
 #include "program.h"
 #include "rows.h"
@@ -37,6 +38,7 @@ struct nn_executor {
     struct device_memory *memory;
     struct region streamed;
     struct row_store train, test;
+    struct order order; /* of the training samples */
     struct slot slots[SLOTS];
     struct hash_constants hash_constants;
 

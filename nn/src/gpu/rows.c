@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum { PRELOAD_FLOATS_MAX = 64 << 20 }; /* they delay the opening by some tens of milliseconds */
+
 static size_t answers_of(const struct nn_dataset *data)
 {
     return size_max(nn_dataset_targets(data), 1);
@@ -49,6 +51,21 @@ void row_store_close(struct row_store *store)
     free(store->row_of);
     store->row_of = NULL;
     store->region = (struct region){0, 0};
+}
+
+bool row_store_wants_all(const struct row_store *store)
+{
+    if (store->row_of == NULL || store->count > 0)
+        return false;
+    const uint64_t samples = nn_dataset_count(store->data);
+
+    if (samples * store->row_floats > size_min(store->region.count, PRELOAD_FLOATS_MAX))
+        return false;
+    for (uint64_t id = 0; id < samples; id++) {
+        if (!nn_dataset_has(store->data, id))
+            return false;
+    }
+    return true;
 }
 
 static bool expand_row(const struct row_store *store, uint64_t id, float *row)
@@ -95,26 +112,42 @@ float *staged_rows_stream(struct staged_rows *staged, uint64_t floats, uint64_t 
     return stage(staged, &staged->streamed, floats, at);
 }
 
-int row_store_find(struct row_store *store, struct staged_rows *staged, uint64_t id,
-                   struct sample_source *out)
+static bool is_kept(const struct row_store *store, uint64_t id)
+{
+    return store->row_of != NULL && store->row_of[id] != 0;
+}
+
+/* Room for the row of a sample that is not on the device. */
+static float *stage_sample(struct row_store *store, struct staged_rows *staged, uint64_t id,
+                           uint64_t *at)
 {
     const uint64_t used = store->count * store->row_floats;
-    float *row;
 
-    assert(id < nn_dataset_count(store->data));
-    *out = (struct sample_source){.kind = store->kind};
-    if (store->row_of != NULL && store->row_of[id] != 0) {
-        out->row = store->region.at + (store->row_of[id] - 1) * store->row_floats;
-        return 0;
+    if (store->row_of == NULL || used >= store->region.count)
+        return staged_rows_stream(staged, store->row_floats, at);
+    assert(staged->streamed.count == 0);
+    if (staged->kept.count == 0)
+        staged->kept.at = store->region.at + used;
+    store->row_of[id] = ++store->count;
+    return stage(staged, &staged->kept, store->row_floats, at);
+}
+
+size_t row_store_find(struct row_store *store, struct staged_rows *staged, const uint64_t *ids,
+                      size_t count, struct sample_source *out)
+{
+    const uint64_t samples = nn_dataset_count(store->data);
+
+    for (size_t i = 0; i < count; i++) {
+        const uint64_t id = ids[i];
+
+        assert(id < samples);
+        out[i] = (struct sample_source){.kind = store->kind};
+        if (is_kept(store, id)) {
+            out[i].row = store->region.at + (store->row_of[id] - 1) * store->row_floats;
+            continue;
+        }
+        if (!fill_row(store, id, stage_sample(store, staged, id, &out[i].row)))
+            return i;
     }
-    if (store->row_of != NULL && used < store->region.count) {
-        assert(staged->streamed.count == 0);
-        if (staged->kept.count == 0)
-            staged->kept.at = store->region.at + used;
-        row = stage(staged, &staged->kept, store->row_floats, &out->row);
-        store->row_of[id] = ++store->count;
-    } else {
-        row = staged_rows_stream(staged, store->row_floats, &out->row);
-    }
-    return fill_row(store, id, row) ? 0 : NN_EMISSING;
+    return count;
 }

@@ -38,10 +38,15 @@ void row_store_init(struct row_store *store, const struct nn_dataset *data,
 int row_store_reserve(struct row_store *store, uint64_t *end, uint64_t limit);
 void row_store_close(struct row_store *store);
 
-/* The place of a sample, which is staged unless it is on the device.  NN_EMISSING: the dataset does
- * not hold it, or it has changed in its file. */
-int row_store_find(struct row_store *store, struct staged_rows *staged, uint64_t id,
-                   struct sample_source *out);
+/* Whether to ask for all samples now, in the order of their ids.  That copies them about twice as
+ * fast as the shuffled order.  It is for a small dataset that is complete, fits and has no rows
+ * yet. */
+bool row_store_wants_all(const struct row_store *store);
+
+/* The places of samples, which are staged unless they are on the device.  Returns how many it has
+ * found.  If those are not all, the dataset lacks the next one, or it has changed in its file. */
+size_t row_store_find(struct row_store *store, struct staged_rows *staged, const uint64_t *ids,
+                      size_t count, struct sample_source *out);
 
 /* Room for a streamed row, whose place is written to *at. */
 float *staged_rows_stream(struct staged_rows *staged, uint64_t floats, uint64_t *at);

@@ -18,6 +18,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* Samples are preloaded in pieces, of which both slots' fit the processor's L2 cache. */
+enum { PRELOAD_PIECE_FLOATS = 64 << 10 };
+
 struct run {
     struct nn_executor *executor;
     size_t slot;
@@ -45,6 +48,12 @@ static struct region first_half(const struct frame *frame)
     return frame_from(frame->records, frame->scores.at);
 }
 
+static void begin_rows(struct nn_executor *executor, struct staged_rows *rows)
+{
+    rows->kept = (struct region){0, 0};
+    rows->streamed = (struct region){executor->streamed.at, 0};
+}
+
 static int begin_run(struct run *run, const struct program_shape *shape)
 {
     struct nn_executor *executor = run->executor;
@@ -54,8 +63,7 @@ static int begin_run(struct run *run, const struct program_shape *shape)
     if (run->program == NULL)
         return executor->status;
     memset(slot->frame, 0, first_half(&run->program->frame).count * sizeof *slot->frame);
-    slot->rows.kept = (struct region){0, 0};
-    slot->rows.streamed = (struct region){executor->streamed.at, 0};
+    begin_rows(executor, &slot->rows);
     return 0;
 }
 
@@ -94,16 +102,26 @@ static struct sample_source *source_at(const struct run *run, size_t column)
     return (struct sample_source *)in_frame(run, run->program->frame.sources) + column;
 }
 
-static int set_stored(const struct run *run, size_t column, struct row_store *store, uint64_t id)
+static uint64_t *id_at(const struct run *run, size_t column)
 {
-    struct nn_executor *executor = run->executor;
+    return (uint64_t *)in_frame(run, run->program->frame.ids) + column;
+}
 
-    ((uint64_t *)in_frame(run, run->program->frame.ids))[column] = id;
-    if (row_store_find(store, &executor->slots[run->slot].rows, id, source_at(run, column)) == 0)
-        return 0;
+static int fail_for_sample(struct nn_executor *executor, uint64_t id)
+{
     return executor_check(executor, nn_fail(&executor->error, NN_EDEVICE, NULL,
                                             "sample %llu is missing, or has changed in its file",
                                             (unsigned long long)id));
+}
+
+/* Sets the sources of `count` columns from their ids. */
+static int set_stored(const struct run *run, size_t column, size_t count, struct row_store *store)
+{
+    struct staged_rows *rows = &run->executor->slots[run->slot].rows;
+    const uint64_t *ids = id_at(run, column);
+    const size_t found = row_store_find(store, rows, ids, count, source_at(run, column));
+
+    return found == count ? 0 : fail_for_sample(run->executor, ids[found]);
 }
 
 static void fill_given_row(float *row, const struct run *run, const struct given_samples *given,
@@ -136,7 +154,7 @@ static void set_given(struct run *run, size_t step, const struct given_samples *
                            given, idx);
             run->given_at = at - run->given_rows++ * floats;
         }
-        ((uint64_t *)in_frame(run, run->program->frame.ids))[column] = idx;
+        *id_at(run, column) = idx;
         *source_at(run, column) =
             (struct sample_source){.row = run->given_at + row * floats, .kind = ROW_NORMALIZED};
     }
@@ -177,7 +195,7 @@ static struct nn_result tally_finish(struct tally *tally)
 struct sequence {
     size_t count;
     int (*start)(struct run *run, void *work);       /* from run->first on; it sets run->count */
-    bool (*read)(const struct run *run, void *work); /* false: later runs are of no use */
+    bool (*read)(const struct run *run, void *work); /* or NULL.  false: later runs are useless */
     void *work;
 };
 
@@ -192,7 +210,7 @@ static int run_sequence(struct nn_executor *executor, const struct sequence *seq
 
         if (run->count > 0 && executor_wait(executor, run->slot) < 0)
             break;
-        if (run->count > 0 && continues)
+        if (run->count > 0 && continues && sequence->read != NULL)
             continues = sequence->read(run, sequence->work);
         *run = (struct run){.executor = executor, .slot = turn % SLOTS, .first = started};
         if (started == sequence->count || !continues)
@@ -205,6 +223,37 @@ static int run_sequence(struct nn_executor *executor, const struct sequence *seq
 }
 
 /* ---------- training ---------- */
+
+static int start_preload(struct run *run, void *work)
+{
+    struct nn_executor *executor = run->executor;
+    struct row_store *store = work;
+    struct staged_rows *rows = &executor->slots[run->slot].rows;
+    const size_t piece = size_min(rows->capacity, PRELOAD_PIECE_FLOATS) / store->row_floats;
+
+    run->count = size_min(size_max(piece, 1), nn_dataset_count(store->data) - run->first);
+    begin_rows(executor, rows);
+    for (uint64_t id = run->first; id < run->first + run->count; id++) {
+        struct sample_source source;
+
+        if (row_store_find(store, rows, &id, 1, &source) == 0)
+            return fail_for_sample(executor, id);
+    }
+    executor_upload(executor, rows->kept, rows->floats);
+    return executor_mark(executor, run->slot);
+}
+
+int nn_executor_preload(struct nn_executor *executor)
+{
+    struct row_store *store = &executor->train;
+
+    if (!row_store_wants_all(store))
+        return executor->status;
+    if (executor_check(executor, driver_check(executor->device)) < 0)
+        return executor->status;
+    return run_sequence(
+        executor, &(struct sequence){nn_dataset_count(store->data), start_preload, NULL, store});
+}
 
 static struct program_shape shape_of_share(const struct nn_executor *executor,
                                            const struct nn_share *share)
@@ -229,31 +278,40 @@ static int32_t bounded_shift(int64_t shift, uint32_t size)
     return (int32_t)(llabs(shift) > size ? size : shift);
 }
 
+static void set_augmentation(const struct run *run, size_t column, uint32_t epoch)
+{
+    const struct nn_augment *augment = &run->executor->config.augment;
+    const struct augmentation change = augmentation_of(augment, epoch, *id_at(run, column));
+    struct sample_source *source = source_at(run, column);
+
+    source->flips = change.flips;
+    source->down = bounded_shift(change.down, augment->height);
+    source->right = bounded_shift(change.right, augment->width);
+}
+
 static int set_share(struct run *run, size_t step, const struct nn_share *share,
                      const struct given_samples *given)
 {
     struct nn_executor *executor = run->executor;
-    const struct nn_executor_config *config = &executor->config;
+    const struct columns *columns = &run->program->frame.columns;
+    const size_t adjacent = columns->pitch.by == columns->leaf ? share->count : columns->leaf;
 
     record_at(run, step)->header = (struct step_header){.step = share->step, .epoch = share->epoch};
     if (given != NULL)
         set_given(run, step, given, 0, share->count);
     /* A synthetic share keeps its empty columns, which take a device as long as any samples. */
-    for (size_t i = 0; given == NULL && !share->is_synthetic && i < share->count; i++) {
-        const uint64_t id =
-            nn_order(config->seed, share->epoch, config->epoch_samples, share->position + i);
-        const size_t column = column_of(run, step, i);
+    if (given != NULL || share->is_synthetic)
+        return 0;
+    for (size_t first = 0; first < share->count; first += adjacent) {
+        const size_t column = column_of(run, step, first);
+        const size_t count = size_min(share->count - first, adjacent);
 
-        if (set_stored(run, column, &executor->train, id) < 0)
+        order_samples(&executor->order, share->epoch, share->position + first, count,
+                      id_at(run, column));
+        if (set_stored(run, column, count, &executor->train) < 0)
             return executor->status;
-        if (config->augment.channels > 0) {
-            const struct augmentation change = augmentation_of(&config->augment, share->epoch, id);
-            struct sample_source *source = source_at(run, column);
-
-            source->flips = change.flips;
-            source->down = bounded_shift(change.down, config->augment.height);
-            source->right = bounded_shift(change.right, config->augment.width);
-        }
+        for (size_t i = 0; executor->config.augment.channels > 0 && i < count; i++)
+            set_augmentation(run, column + i, share->epoch);
     }
     return 0;
 }
@@ -425,10 +483,12 @@ static int start_forward(struct run *run, void *work)
     shape.leaf = shape.samples;
     if (begin_run(run, &shape) < 0)
         return executor->status;
-    if (f->given != NULL)
+    if (f->given != NULL) {
         set_given(run, 0, f->given, run->first, run->count);
-    for (size_t i = 0; f->given == NULL && i < run->count; i++) {
-        if (set_stored(run, i, &executor->test, f->first + run->first + i) < 0)
+    } else {
+        for (size_t i = 0; i < run->count; i++)
+            *id_at(run, i) = f->first + run->first + i;
+        if (set_stored(run, 0, run->count, &executor->test) < 0)
             return executor->status;
     }
     return submit_run(run, f->outputs != NULL);

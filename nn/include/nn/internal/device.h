@@ -84,6 +84,10 @@ enum nn_vector { NN_WEIGHTS, NN_FIRST_STATE, NN_SECOND_STATE };
 int nn_executor_store(struct nn_executor *executor, enum nn_vector vector, const float *from);
 int nn_executor_fetch(struct nn_executor *executor, enum nn_vector vector, float *to);
 
+/* Sends all training samples now, if they are held, fit, and are not so many that it takes long.
+ * Otherwise each is sent when it is first used, which costs the host more. */
+int nn_executor_preload(struct nn_executor *executor);
+
 /* The training samples at consecutive positions of an epoch, which must be held.  They are cut into
  * leaves, of which only the last may be short, and which are added as one tree. */
 struct nn_share {
