@@ -49,42 +49,65 @@ INLINE uint32_t column_step(uint32_t column)
 
 #if defined(__NVPTX__) && !defined(__OPENCL_VERSION__)
 
+/* Where a row's quad of floats lies in a stage.  ldmatrix reads the same quad of eight rows at
+ * once, and this order spreads those over all banks.  It repeats after eight rows. */
+INLINE uint32_t quad_offset(uint32_t row, uint32_t quad)
+{
+    return row * SCREEN_CHUNK_FLOATS + (quad ^ row / 2 % 4) * 4;
+}
+
+/* Loads four matrices of eight quads.  Lane i of the warp points to quad i % 8 of matrix i / 8, and
+ * gets float i % 4 of quad i / 4 of each matrix. */
+INLINE void load_matrices(uint32_t words[4], SHARED const float *quad)
+{
+    __asm__ volatile("ldmatrix.sync.aligned.m8n8.x4.shared.b16 {%0, %1, %2, %3}, [%4];"
+                     : "=r"(words[0]), "=r"(words[1]), "=r"(words[2]), "=r"(words[3])
+                     : "r"((uint32_t)(uint64_t)quad)
+                     : "memory");
+}
+
 /*
- * `a` and `b` are (SCREEN_TILE, SCREEN_CHUNK_FLOATS).  The fragments are those of "Matrix Fragments
- * for mma.m16n8k32" in NVIDIA's PTX ISA, except for the order of a row's bytes.  That does not
- * matter if both sides have the same, so a thread loads 16 adjacent bytes for two instructions.
+ * `a` and `b` are (SCREEN_TILE, SCREEN_CHUNK_FLOATS).  An mma takes half a chunk, which is two
+ * quads, of 16 rows of A and 8 of B.  By "Matrix Fragments for mma.m16n8k32" in NVIDIA's PTX ISA,
+ * its four registers of A are the first quad of the upper and the lower 8 rows, and then the second
+ * quad of both.  Its two registers of B are the two quads.
  */
 INLINE void add_byte_products(int32_t sums[THREAD_ROWS][THREAD_COLUMNS], SHARED const float *a,
                               SHARED const float *b)
 {
-    const uint32_t part = THREAD % 4 * 4;
-    const uint32_t first_column = THREAD / WARP % 2 * WARP_COLUMNS + THREAD % WARP / 4;
-    float rows[THREAD_ROWS][4];
+    const uint32_t lane = THREAD % WARP;
+    const uint32_t row = THREAD / WARP / 2 * WARP_ROWS + lane % 16;
+    uint32_t rows[THREAD_ROWS][4];
 
-    a += first_row_of_thread(THREAD) * SCREEN_CHUNK_FLOATS + part;
-    b += first_column * SCREEN_CHUNK_FLOATS + part;
-    EACH_INDEX (row, THREAD_ROWS)
-        load4_shared(rows[row], a + row_step(row) * SCREEN_CHUNK_FLOATS);
+    b += quad_offset(THREAD / WARP % 2 * WARP_COLUMNS + lane % 8, lane / 8);
+    EACH_INDEX (i, THREAD_ROWS) {
+        const uint32_t upper = i % 2 * 2, quad = i / 2 * 2 + lane / 16;
+
+        load_matrices(rows[i], a + quad_offset(row, quad) + row_step(upper) * SCREEN_CHUNK_FLOATS);
+    }
     EACH_INDEX (pair, THREAD_COLUMNS / 2) {
-        float column[4];
+        uint32_t column[4];
 
-        load4_shared(column, b + column_step(2 * pair) * SCREEN_CHUNK_FLOATS);
+        load_matrices(column, b + column_step(2 * pair) * SCREEN_CHUNK_FLOATS);
         EACH_INDEX (i, THREAD_ROWS) {
-            const uint32_t upper = i % 2 * 2, lower = upper + 1, word = i / 2 * 2;
+            const uint32_t upper = i % 2 * 2, lower = upper + 1, quad = i / 2 * 2;
 
             __asm__ volatile("mma.sync.aligned.m16n8k32.row.col.s32.s8.s8.s32 {%0, %1, %2, %3}, "
                              "{%4, %5, %6, %7}, {%8, %9}, {%0, %1, %2, %3};"
                              : "+r"(sums[upper][2 * pair]), "+r"(sums[upper][2 * pair + 1]),
                                "+r"(sums[lower][2 * pair]), "+r"(sums[lower][2 * pair + 1])
-                             : "r"(bits_of(rows[upper][word])), "r"(bits_of(rows[lower][word])),
-                               "r"(bits_of(rows[upper][word + 1])),
-                               "r"(bits_of(rows[lower][word + 1])), "r"(bits_of(column[word])),
-                               "r"(bits_of(column[word + 1])));
+                             : "r"(rows[i][0]), "r"(rows[i][1]), "r"(rows[i][2]), "r"(rows[i][3]),
+                               "r"(column[quad]), "r"(column[quad + 1]));
         }
     }
 }
 
 #else
+
+INLINE uint32_t quad_offset(uint32_t row, uint32_t quad)
+{
+    return row * SCREEN_CHUNK_FLOATS + quad * 4;
+}
 
 INLINE int32_t byte_product(SHARED const float *a, SHARED const float *b)
 {

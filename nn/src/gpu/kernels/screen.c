@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include "byte_products.h"
 
+enum { ROW_QUADS = SCREEN_CHUNK_FLOATS / 4, FETCHED_ROWS = SCREEN_THREADS / ROW_QUADS /* at once */ };
+
 /* As struct nn_screen_terms. */
 struct terms {
     float step, bias, limit, low_bias;
@@ -22,16 +24,14 @@ INLINE uint32_t next_stage(uint32_t stage)
 INLINE void fetch_rows(SHARED float *to, GLOBAL const float *memory, struct screen_side side,
                        uint32_t chunks, uint32_t tile, uint32_t chunk)
 {
-    const uint32_t thread = thread_now();
+    const uint32_t thread = thread_now(), line = thread / ROW_QUADS, quad = thread % ROW_QUADS;
 
-    EACH_INDEX (i, SCREEN_TILE * SCREEN_CHUNK_FLOATS / 4 / SCREEN_THREADS) {
-        const uint32_t within = (i * SCREEN_THREADS + thread) * 4;
-        const uint32_t row =
-            least(tile * SCREEN_TILE + within / SCREEN_CHUNK_FLOATS, side.count - 1);
-        const place from =
-            side.rows + (row * chunks + chunk) * SCREEN_CHUNK_FLOATS + within % SCREEN_CHUNK_FLOATS;
+    to += quad_offset(line, quad);
+    EACH_INDEX (i, SCREEN_TILE / FETCHED_ROWS) {
+        const uint32_t row = least(tile * SCREEN_TILE + i * FETCHED_ROWS + line, side.count - 1);
+        const place from = side.rows + (row * chunks + chunk) * SCREEN_CHUNK_FLOATS + quad * 4;
 
-        copy_floats_async(to + within, memory + from, 4, true);
+        copy_floats_async(to + i * FETCHED_ROWS * SCREEN_CHUNK_FLOATS, memory + from, 4, true);
     }
 }
 
