@@ -63,6 +63,19 @@ gradwire_program_test(NAME test_backend_cuda_networks PROGRAM compare_backends
   ARGS --device cuda --oracle cpu --list networks --seeds 5 LABELS nn slow long TIMEOUT 120)
 gradwire_use_stand_in(test_backend_cuda_networks ONLY)
 
+# OpenCL promises 32 KiB of local memory, of which the driver leaves a little to the device.
+set(least_shared STAND_IN_BLOCK_SHARED_LEN=32704)
+gradwire_program_test(NAME test_backend_cuda_32_kib PROGRAM compare_backends
+  ARGS --device cuda --seeds 5 ENVIRONMENT ${least_shared} LABELS nn)
+gradwire_program_test(NAME test_backend_cuda_32_kib_more PROGRAM compare_backends
+  ARGS --device cuda --seed 5 --seeds ${gate_seeds} ENVIRONMENT ${least_shared}
+  LABELS nn slow long TIMEOUT 120)
+gradwire_program_test(NAME test_backend_cuda_32_kib_networks PROGRAM compare_backends
+  ARGS --device cuda --oracle cpu --list networks --seeds 5 ENVIRONMENT ${least_shared}
+  LABELS nn slow long TIMEOUT 120)
+gradwire_use_stand_in(test_backend_cuda_32_kib test_backend_cuda_32_kib_more
+  test_backend_cuda_32_kib_networks ONLY)
+
 gradwire_program_test(NAME test_backend_opencl PROGRAM compare_backends
   ARGS --device opencl --seeds ${gate_seeds} LABELS nn integration TIMEOUT 300)
 

@@ -136,7 +136,7 @@ static bool fit_training(struct nn_executor *executor, uint64_t limit, struct ne
     for (; pass_leaves >= 1; pass_leaves /= 2) {
         const uint32_t steps = steps_at_once(executor, (uint32_t)div_ceil(leaves, pass_leaves));
 
-        executor->resident = resident_of(config, pass_leaves, executor->device->processors);
+        executor->resident = resident_of(config, pass_leaves, executor->device);
         *needs = (struct needs){.rows = 0};
         if (!try_forward(executor, FORWARD_MIN, limit, needs))
             continue;
@@ -196,7 +196,7 @@ static int refuse(struct nn_executor *executor, uint64_t available, uint64_t res
 {
     struct needs least = {.rows = 0};
 
-    executor->resident = resident_of(&executor->config, 1, executor->device->processors);
+    executor->resident = resident_of(&executor->config, 1, executor->device);
     if (!try_forward(executor, FORWARD_MIN, UINT64_MAX, &least) ||
         (executor->config.batch_max > 0 && !try_training(executor, 1, UINT64_MAX, &least))) {
         return nn_fail(&executor->error, NN_ENOMEM, NULL,

@@ -25,13 +25,13 @@ static uint32_t count_stretches(const struct nn_model *model)
 }
 
 struct resident resident_of(const struct nn_executor_config *config, uint32_t pass_leaves,
-                            uint32_t processors)
+                            const struct nn_device *device)
 {
     const struct nn_model *model = config->model;
     const bool has_vector[] = {[NN_WEIGHTS] = true,
                                [NN_FIRST_STATE] = config->vectors >= 1,
                                [NN_SECOND_STATE] = config->vectors >= 2};
-    struct resident r = {.end = FIRST_PLACE, .pass_leaves = pass_leaves, .processors = processors};
+    struct resident r = {.end = FIRST_PLACE, .pass_leaves = pass_leaves, .device = device};
     uint64_t gradients = 0;
 
     for (int vector = NN_WEIGHTS; vector <= NN_SECOND_STATE; vector++)
@@ -282,7 +282,7 @@ int program_record(struct program *out, const struct nn_executor_config *config,
     struct builder b = {.config = config,
                         .resident = resident,
                         .shape = shape,
-                        .recorder = recorder_new(resident->end, resident->processors)};
+                        .recorder = recorder_new(resident->end, resident->device)};
 
     out->recorder = b.recorder;
     if (b.recorder == NULL || take_memory(&b) < 0)

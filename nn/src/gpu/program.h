@@ -17,12 +17,12 @@ struct resident {
     struct region constants, stretches, hash_constants;
     uint64_t end;
 
-    uint32_t pass_leaves; /* a power of two.  A larger batch takes several passes */
-    uint32_t processors;
+    uint32_t pass_leaves;           /* a power of two.  A larger batch takes several passes */
+    const struct nn_device *device; /* for the choice of tiles */
 };
 
 struct resident resident_of(const struct nn_executor_config *config, uint32_t pass_leaves,
-                            uint32_t processors);
+                            const struct nn_device *device);
 
 enum program_kind { PROGRAM_GRADIENT, PROGRAM_TRAIN, PROGRAM_EVALUATE, PROGRAM_INFER };
 

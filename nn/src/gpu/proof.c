@@ -140,7 +140,7 @@ static int play_once(struct nn_executor *executor, struct recorder *recorder)
 static int prove_flushing(struct proof *p)
 {
     struct nn_executor *executor = p->executor;
-    struct recorder *recorder = recorder_new(executor->resident.end, executor->device->processors);
+    struct recorder *recorder = recorder_new(executor->resident.end, executor->device);
     const float terms[2] = {1.5f * FLT_MIN, -FLT_MIN};
     union {
         float value;

@@ -30,7 +30,7 @@ struct list {
 };
 
 struct recorder {
-    uint32_t processors;
+    const struct nn_device *device;
     bool has_failed;
     uint64_t taken; /* the end of recorder_take's regions */
 
@@ -45,14 +45,14 @@ struct recorder {
     size_t settled;          /* accesses of earlier launches */
 };
 
-struct recorder *recorder_new(uint64_t first, uint32_t processors)
+struct recorder *recorder_new(uint64_t first, const struct nn_device *device)
 {
     struct recorder *recorder = calloc(1, sizeof *recorder);
 
     assert(first > 0);
     assert(first % REGION_ALIGNMENT == 0);
     if (recorder != NULL)
-        *recorder = (struct recorder){.processors = processors, .taken = first};
+        *recorder = (struct recorder){.device = device, .taken = first};
     return recorder;
 }
 
@@ -67,9 +67,9 @@ void recorder_free(struct recorder *recorder)
     free(recorder);
 }
 
-uint32_t recorder_processors(const struct recorder *recorder)
+const struct nn_device *recorder_device(const struct recorder *recorder)
 {
-    return recorder->processors;
+    return recorder->device;
 }
 
 struct region region_take(uint64_t *end, uint64_t count)

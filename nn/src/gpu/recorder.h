@@ -35,11 +35,11 @@ struct grid {
 struct recorder;
 
 /* Its regions begin at `first`, which is not 0.  NULL: there is no memory. */
-struct recorder *recorder_new(uint64_t first, uint32_t processors);
+struct recorder *recorder_new(uint64_t first, const struct nn_device *device);
 void recorder_free(struct recorder *recorder);
 
-/* Of the device, for the choice of tiles.  No result may depend on it. */
-uint32_t recorder_processors(const struct recorder *recorder);
+/* It is borrowed, for the choice of tiles.  No result may depend on it. */
+const struct nn_device *recorder_device(const struct recorder *recorder);
 
 /* Memory of its own, aligned to 64 floats.  All of it is taken before the first scratch. */
 struct region recorder_take(struct recorder *recorder, uint64_t count);

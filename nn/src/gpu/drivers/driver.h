@@ -117,4 +117,8 @@ int driver_check(struct nn_device *device);
 /* Whether the device can run a block of this size. */
 bool driver_fits_block(const struct nn_device *device, uint32_t threads, uint32_t shared_floats);
 
+/* For a kernel with a pipeline of `stages`: all of them if they fit its shared memory, or else 1.
+ */
+uint32_t driver_stages(const struct nn_device *device, uint32_t stages, uint32_t stage_floats);
+
 #endif

@@ -81,6 +81,11 @@ bool driver_fits_block(const struct nn_device *device, uint32_t threads, uint32_
     return threads <= device->threads_max && shared_floats <= device->shared_floats_max;
 }
 
+uint32_t driver_stages(const struct nn_device *device, uint32_t stages, uint32_t stage_floats)
+{
+    return stages * stage_floats <= device->shared_floats_max ? stages : 1;
+}
+
 int driver_find_kernel(struct nn_device *device, const struct launch *launch, uint32_t *idx)
 {
     assert(launch->grid[0] > 0);

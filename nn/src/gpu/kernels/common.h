@@ -89,6 +89,16 @@ INLINE void store4_shared(SHARED float *to, const float from[4])
     *(SHARED float4 *)to = pack4(from);
 }
 
+/* Follows the fetch of a stage in a pipeline.  On a device whose shared memory is too small for all
+ * stages, a job has only one, which the block then uses as soon as it has arrived. */
+INLINE void wait_for_single_stage(uint32_t stages)
+{
+    if (stages == 1) {
+        COPIES_WAIT(0);
+        BARRIER();
+    }
+}
+
 INLINE uint32_t samples_of_leaf(struct columns columns, uint32_t leaf)
 {
     return leaf + 1 == columns.leaves ? columns.last_leaf : columns.leaf;

@@ -16,7 +16,7 @@ enum {
     HASH_SUM_FLOATS = 2 * HASH_LANES,
     HASH_BLOCK_FLOATS = HASH_STRIPES * HASH_SUM_FLOATS,
     HASH_THREADS = 256,
-    HASH_CHUNK_BLOCKS = 256, /* whose sums are chained while the next are fetched */
+    HASH_CHUNK_BLOCKS = 192, /* whose sums are chained while the next are fetched */
     HASH_CHAIN_SHARED = 2 * HASH_CHUNK_BLOCKS * HASH_SUM_FLOATS
 };
 

@@ -35,6 +35,7 @@ struct window {
 
 struct product_job {
     uint32_t rows, cols, terms;
+    uint32_t stages;          /* the tile's, or 1; see wait_for_single_stage */
     struct divisor row_tiles; /* BLOCK_X counts these first */
     place a, x, start;
     uint32_t a_stride, x_stride, y_stride;

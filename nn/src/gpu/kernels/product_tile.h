@@ -3,8 +3,8 @@
  * The four kernels of product_jobs.h for the tile that TILE names.  A file includes this once.
  *
  * DESIGN: the terms are cut into pieces of DEPTH, which also end where a leaf ends.  While the
- * block multiplies one piece in shared memory, the next STAGES - 1 are on their way there.  A short
- * piece is not padded with zeros, since that would turn a sum of -0 into +0.
+ * block multiplies one piece in shared memory, those of the other stages are on their way there.  A
+ * short piece is not padded with zeros, since that would turn a sum of -0 into +0.
  */
 #include "activations.h"
 #include "common.h"
@@ -406,9 +406,10 @@ INLINE void add_leaf(struct sums *sums, struct pipeline *p, GLOBAL const float *
         COPIES_WAIT(STAGES - 2);
         BARRIER();
         load_piece(b.shared + p->empty, memory, job, b, next_piece(&p->loaded, job, b.kind));
+        wait_for_single_stage(job.stages);
         add_piece(sums, b.shared + p->full, b, least(terms - term, DEPTH));
         p->empty = p->full;
-        p->full = p->full == (STAGES - 1) * floats ? 0 : p->full + floats;
+        p->full = p->full == (job.stages - 1) * floats ? 0 : p->full + floats;
     }
 }
 
@@ -416,10 +417,10 @@ INLINE struct pipeline start_pipeline(GLOBAL const float *memory, const struct p
                                       const struct block b)
 {
     const uint32_t floats = floats_of(b.a) + floats_of(b.x);
-    struct pipeline p = {first_cursor(job, b.kind), 0, (STAGES - 1) * floats};
+    struct pipeline p = {first_cursor(job, b.kind), 0, (job.stages - 1) * floats};
 
     ROLLED
-    for (uint32_t stage = 0; stage + 1 < STAGES; stage++)
+    for (uint32_t stage = 0; stage + 1 < job.stages; stage++)
         load_piece(b.shared + stage * floats, memory, job, b, next_piece(&p.loaded, job, b.kind));
     return p;
 }

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: MIT */
 #include "byte_products.h"
 
-enum { ROW_QUADS = SCREEN_CHUNK_FLOATS / 4, FETCHED_ROWS = SCREEN_THREADS / ROW_QUADS /* at once */ };
+enum {
+    ROW_QUADS = SCREEN_CHUNK_FLOATS / 4,
+    FETCHED_ROWS = SCREEN_THREADS / ROW_QUADS /* at once */
+};
 
 /* As struct nn_screen_terms. */
 struct terms {
@@ -15,9 +18,9 @@ struct walk {
     uint32_t stage;                                      /* of the next chunk to be multiplied */
 };
 
-INLINE uint32_t next_stage(uint32_t stage)
+INLINE uint32_t next_stage(const struct screen_job job, uint32_t stage)
 {
-    return stage + 1 == SCREEN_STAGES ? 0 : stage + 1;
+    return stage + 1 == job.stages ? 0 : stage + 1;
 }
 
 /* The last row stands in for those beyond it. */
@@ -46,7 +49,7 @@ INLINE void fetch_next(struct walk *walk, SHARED float *shared, GLOBAL const flo
                    walk->fetched_chunk);
     }
     COPIES_COMMIT();
-    walk->fetched_stage = next_stage(walk->fetched_stage);
+    walk->fetched_stage = next_stage(job, walk->fetched_stage);
     if (++walk->fetched_chunk == job.chunks) {
         walk->fetched_chunk = 0;
         walk->fetched_tile++;
@@ -62,7 +65,8 @@ INLINE struct walk start_walk(SHARED float *shared, GLOBAL const float *memory,
     struct walk walk = {
         first, least(end, (column_end + SCREEN_TILE - 1) / SCREEN_TILE), first, 0, 0, 0};
 
-    EACH_INDEX (i, SCREEN_STAGES - 1)
+    ROLLED
+    for (uint32_t stage = 0; stage + 1 < job.stages; stage++)
         fetch_next(&walk, shared, memory, job);
     return walk;
 }
@@ -81,8 +85,9 @@ INLINE void multiply_tile(int32_t sums[THREAD_ROWS][THREAD_COLUMNS], struct walk
         COPIES_WAIT(SCREEN_STAGES - 2);
         BARRIER();
         fetch_next(walk, shared, memory, job);
+        wait_for_single_stage(job.stages);
         add_byte_products(sums, stage, stage + SCREEN_STAGE_FLOATS / 2);
-        walk->stage = next_stage(walk->stage);
+        walk->stage = next_stage(job, walk->stage);
     }
 }
 

@@ -29,6 +29,7 @@ struct screen_side {
 struct screen_job {
     struct screen_side a, b;
     uint32_t chunks, spans;
+    uint32_t stages;       /* SCREEN_STAGES, or 1; see wait_for_single_stage */
     uint32_t is_symmetric; /* only the pairs below the diagonal count; never for the maxima */
     place results;         /* the hits, or the maxima (a.count, spans, SCREEN_SPAN_GROUPS) */
 

@@ -154,12 +154,14 @@ static struct screen_job job_of(const struct nn_screen *screen,
     const place counters = place_of(screen, screen->counters);
 
     assert(bands[side].count <= NN_SCREEN_BAND_MAX);
-    return (struct screen_job){.a = side_of(screen, bands, side),
-                               .b = side_of(screen, bands, !side),
-                               .chunks = (uint32_t)(screen->row_len / CHUNK_LEN),
-                               .results = place_of(screen, screen->results),
-                               .hit_count = counters,
-                               .checksums = checks ? counters + 1 : 0};
+    return (struct screen_job){
+        .a = side_of(screen, bands, side),
+        .b = side_of(screen, bands, !side),
+        .chunks = (uint32_t)(screen->row_len / CHUNK_LEN),
+        .stages = driver_stages(screen->lane->queue, SCREEN_STAGES, SCREEN_STAGE_FLOATS),
+        .results = place_of(screen, screen->results),
+        .hit_count = counters,
+        .checksums = checks ? counters + 1 : 0};
 }
 
 /* It waits for the kernel, and fetches the counters. */
@@ -168,7 +170,7 @@ static int run(const struct nn_screen *screen, const struct nn_screen_band bands
 {
     struct launch launch = {.grid = {(uint32_t)div_ceil(job->a.count, SCREEN_TILE), job->spans, 1},
                             .threads = SCREEN_THREADS,
-                            .shared_floats = SCREEN_STAGES * SCREEN_STAGE_FLOATS,
+                            .shared_floats = job->stages * SCREEN_STAGE_FLOATS,
                             .job_len = sizeof *job};
     const size_t counters_len = (1 + (job->checksums ? job->a.count : 0)) * sizeof(uint32_t);
     struct nn_lane *lane = screen->lane;

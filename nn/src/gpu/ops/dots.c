@@ -10,15 +10,16 @@ static_assert((int)SUM_LANES == (int)PARTIAL_SUMS, "the kernels have the plan's 
 
 struct tile {
     const char *kernel;
-    uint32_t rows, cols, threads, shared_floats;
+    uint32_t rows, cols, threads, stage_floats, stages;
     double shared_cycles, lone_cycles; /* of a step; see product.c */
 };
 
-#define SHAPE(name, own_rows, own_cols, down, across, depth, stages, blocks)                       \
-    "dots_" #name, (own_rows) * (down), (own_cols) * (across), (down) * (across)*SUM_LANES,        \
-        ((own_rows) * (down) + (own_cols) * (across)) * DOTS_LINE(depth) * (stages)
+#define SHAPE(name, own_rows, own_cols, down, across, depth, stages, blocks, lanes)                \
+    "dots_" #name, (own_rows) * (down), (own_cols) * (across),                                     \
+        (down) * (across)*SUM_LANES / (lanes),                                                     \
+        ((own_rows) * (down) + (own_cols) * (across)) * DOTS_LINE(depth), stages
 
-static const struct tile tiles[] = {{DOTS_2X2(SHAPE), 6, 12},
+static const struct tile tiles[] = {{DOTS_4X4(SHAPE), 12, 13},
                                     {DOTS_8X1(SHAPE), 12, 16},
                                     {DOTS_8X8(SHAPE), 44, 50},
                                     {DOTS_32X32(SHAPE), 190, 230}};
@@ -32,7 +33,7 @@ static const struct tile *choose_tile(const struct recorder *recorder, size_t ro
     for (const struct tile *tile = tiles; tile < tiles + sizeof tiles / sizeof *tiles; tile++) {
         const size_t blocks = div_ceil(rows, tile->rows) * div_ceil(cols, tile->cols) * batch;
         const double shared =
-            (double)div_ceil(blocks, recorder_processors(recorder)) * tile->shared_cycles;
+            (double)div_ceil(blocks, recorder_device(recorder)->processors) * tile->shared_cycles;
         const double cycles = shared > tile->lone_cycles ? shared : tile->lone_cycles;
 
         if (best == NULL || cycles < best_cycles) {
@@ -71,10 +72,13 @@ static void launch(const struct gpu_pass *pass, struct dots_job job, uint32_t gr
     const size_t floats = (size_t)pass->node->layer.units * cols;
     const size_t row_tiles = div_ceil(job.units, tile->rows);
     const struct region parts = gpu_leaf_parts(pass, offset, floats);
+    const uint32_t stages =
+        driver_stages(recorder_device(pass->recorder), tile->stages, tile->stage_floats);
     const struct grid grid = {{row_tiles * div_ceil(cols, tile->cols), leaves, groups},
                               tile->threads,
-                              tile->shared_floats};
+                              stages * tile->stage_floats};
 
+    job.stages = stages;
     job.row_tiles = divisor_of(row_tiles);
     job.dy = recorder_reads(pass->recorder, pass->dy);
     job.parts = recorder_writes(pass->recorder, parts);

@@ -45,7 +45,7 @@ static struct choice choose_tile(const struct recorder *recorder, const struct p
         const size_t blocks =
             div_ceil(job->rows, tile->rows) * div_ceil(job->cols, tile->cols) * batch;
         const double shared =
-            (double)div_ceil(blocks, recorder_processors(recorder)) * tile->shared_cycles;
+            (double)div_ceil(blocks, recorder_device(recorder)->processors) * tile->shared_cycles;
         const double cycles = (shared > tile->lone_cycles ? shared : tile->lone_cycles) *
                               (double)(terms + BLOCK_TERMS);
 
@@ -73,12 +73,15 @@ void product_launch(struct recorder *recorder, enum product_kind kind, struct pr
     const struct tile *tile = choose_tile(recorder, &job, depth, terms).tile;
     const uint32_t a_line = tile->depth + (kind == PRODUCT_TRANSPOSED ? 0 : PRODUCT_SKEW);
     const uint32_t x_line = tile->depth + (has_leaves ? PRODUCT_SKEW : 0);
+    const uint32_t stage_floats = tile->rows * a_line + tile->cols * x_line;
+    const uint32_t stages = driver_stages(recorder_device(recorder), tile->stages, stage_floats);
     const size_t row_tiles = div_ceil(job.rows, tile->rows);
     const struct grid grid = {{row_tiles * div_ceil(job.cols, tile->cols), 1, depth},
                               tile->threads,
-                              (tile->rows * a_line + tile->cols * x_line) * tile->stages};
+                              stages * stage_floats};
     char name[KERNEL_NAME_MAX];
 
+    job.stages = stages;
     job.row_tiles = divisor_of(row_tiles);
     snprintf(name, sizeof name, "%s_%s", kinds[kind], tile->name);
     recorder_launch(recorder, name, grid, &job, sizeof job);
@@ -86,7 +89,7 @@ void product_launch(struct recorder *recorder, enum product_kind kind, struct pr
 
 uint32_t product_part_leaves(const struct recorder *recorder, const struct product_job *job)
 {
-    const double outputs = (double)job->rows * job->cols / recorder_processors(recorder);
+    const double outputs = (double)job->rows * job->cols / recorder_device(recorder)->processors;
     const uint32_t parts_max = product_parts_max(recorder, job);
     uint32_t best = 0;
     double best_cycles = 0.0;
@@ -108,7 +111,7 @@ uint32_t product_part_leaves(const struct recorder *recorder, const struct produ
 uint32_t product_parts_max(const struct recorder *recorder, const struct product_job *job)
 {
     const size_t leaves = job->columns.leaves;
-    const size_t filling = div_ceil((size_t)FILLING_OUTPUTS * recorder_processors(recorder),
+    const size_t filling = div_ceil((size_t)FILLING_OUTPUTS * recorder_device(recorder)->processors,
                                     (size_t)job->rows * job->cols);
 
     return (uint32_t)size_max(size_min(filling, leaves), div_ceil(leaves, PRODUCT_PART_LEAVES_MAX));

@@ -1,3 +1,3 @@
 /* SPDX-License-Identifier: MIT */
-#define TILE DOTS_2X2
+#define TILE DOTS_4X4
 #include "dots_tile.h"
