@@ -11,7 +11,7 @@ add_library(coordinator_core STATIC
   membership/inspection.c membership/members.c membership/patience.c membership/unreached.c
   job/lifecycle.c job/plan_layout.c job/planner.c job/tasks.c
   elastic/tally.c elastic/tally_alone.c elastic/tally_text.c
-  elastic/backoff.c elastic/deadline.c elastic/main_role.c elastic/refresh.c elastic/stages.c elastic/views.c
+  elastic/backoff.c elastic/deadline.c elastic/main_role.c elastic/refresh.c elastic/stages.c elastic/views.c elastic/waiting.c
   elastic/elastic.c elastic/ending.c elastic/furthest.c elastic/identity.c
   elastic/idling.c elastic/lost_work.c elastic/roles.c
   elastic/slowdown.c elastic/table.c elastic/group_map.c

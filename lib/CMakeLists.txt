@@ -15,7 +15,7 @@ add_library(gradwire_objects OBJECT src/access.c src/address.c src/api.c src/boo
 set(elastic_sources api.c block.c buckets.c comparison.c contribution.c cost_fit.c costs.c delta_guard.c division.c
   entry.c exchange.c forecast.c group_job.c handover.c link_rate.c local_steps.c loss_check.c
   loss_watch.c merge_rule.c options.c outliers.c overlap.c own_data.c pacing.c notices.c participant.c paths.c probe.c progress.c recovery.c rehearsal.c repeats.c reports.c
-  result.c rounds.c runner.c silence_watch.c step.c sweep.c sync_steps.c task.c timing.c trainer.c transfer.c update_log.c)
+  pass_ends.c result.c rounds.c runner.c silence_watch.c step.c sweep.c sync_steps.c task.c timing.c trainer.c transfer.c update_log.c)
 list(TRANSFORM elastic_sources PREPEND src/elastic/)
 target_sources(gradwire_objects PRIVATE ${elastic_sources})
 # Members must compute the same weights and grant the same samples on every CPU.

@@ -244,6 +244,29 @@ static void wire_paths(struct wire_cursor *c, struct elastic_paths *paths)
     }
 }
 
+bool elastic_passes_include(const struct elastic_passes *passes, uint32_t pass)
+{
+    for (uint32_t i = 0; i < passes->count; i++)
+        if (passes->list[i] == pass)
+            return true;
+    return false;
+}
+
+void elastic_passes_add(struct elastic_passes *passes, uint32_t pass)
+{
+    if (passes->count < ELASTIC_PASSES_MAX && !elastic_passes_include(passes, pass))
+        passes->list[passes->count++] = pass;
+}
+
+static void wire_passes(struct wire_cursor *c, struct elastic_passes *passes)
+{
+    wire_narrow(c, &passes->count, 1);
+    if (!wire_check(c, passes->count <= ELASTIC_PASSES_MAX))
+        return;
+    for (uint32_t i = 0; i < passes->count; i++)
+        wire_u32(c, &passes->list[i]);
+}
+
 void wire_elastic_report(struct wire_cursor *c, struct elastic_report *report)
 {
     bool *const flags[] = {&report->is_view_over, &report->is_caught_up, &report->is_stalled,
@@ -296,6 +319,7 @@ void wire_elastic_report(struct wire_cursor *c, struct elastic_report *report)
     wire_u64(c, &report->good_rank);
     wire_link_rates(c, report->times.link_bytes_per_s);
     wire_paths(c, &report->paths);
+    wire_passes(c, &report->kept_ends);
 }
 
 void wire_elastic_result(struct wire_cursor *c, struct elastic_result *result)
@@ -371,6 +395,7 @@ void wire_elastic_view(struct wire_cursor *c, struct elastic_view *view)
     if (!c->failed)
         wire_layout(c, &view->layout, view->size);
     wire_link_rates(c, view->link_bytes_per_s);
+    wire_passes(c, &view->wanted_ends);
 }
 
 uint64_t elastic_round_steps_max(uint64_t steps_total)

@@ -15,6 +15,7 @@ enum {
     ELASTIC_SAMPLES_TEXT_MAX = 128, /* likewise */
     ELASTIC_SUBSTITUTE_MAX = 128,   /* likewise */
     ELASTIC_CAUSE_MAX = 160,        /* likewise */
+    ELASTIC_PASSES_MAX = 8,
     ELASTIC_RESULT_LEN_MAX = 27 + ELASTIC_SUBSTITUTE_MAX,
     ELASTIC_BODY_MAX = 32768
 };
@@ -259,6 +260,17 @@ struct elastic_paths {
     } rtts[ELASTIC_MEMBERS_MAX];
 };
 
+/* A set of passes, which are numbered from 0.  Starts zeroed. */
+struct elastic_passes {
+    uint32_t count;
+    uint32_t list[ELASTIC_PASSES_MAX];
+};
+
+bool elastic_passes_include(const struct elastic_passes *passes, uint32_t pass);
+
+/* A full set stays as it is. */
+void elastic_passes_add(struct elastic_passes *passes, uint32_t pass);
+
 /* GROUP_REPORT. */
 struct elastic_report {
     struct history history;
@@ -279,7 +291,7 @@ struct elastic_report {
     bool is_main;        /* it has received END_MAIN */
     bool is_home;        /* it is to be the main member whenever it is present */
     bool wants_stop;     /* its caller waits for the group to stop the run */
-    bool ends_passes;    /* of a home member: no pass is to end without it */
+    bool ends_passes;    /* its caller is to see the end of a pass that it is in */
     bool may_end_pass;   /* its next exchange could be the last of a pass */
     uint64_t refresh_ns; /* of a home member: how often it wants the state while on standby */
     enum elastic_saving saving;
@@ -290,6 +302,7 @@ struct elastic_report {
     struct elastic_work work;
     struct elastic_fitness fitness;
     struct elastic_paths paths;
+    struct elastic_passes kept_ends; /* whose last states it could send */
     /* 0 unless an alarm has ended the rounds at the end of its history.  Then it ranks the state to
      * which it returns.  1: it has none; 2: no calm rounds have followed it; otherwise 3 + its
      * step, plus 2^62 if its weights have had a lower loss than the present ones. */
@@ -366,6 +379,7 @@ struct elastic_view {
     } members[ELASTIC_MEMBERS_MAX];
     struct layout layout;                     /* of the active members */
     uint64_t link_bytes_per_s[LAYOUT_LEVELS]; /* that the receiver starts from; as in its reports */
+    struct elastic_passes wanted_ends;        /* whose last states the active members are to keep */
     char reason[BODY_TEXT_MAX]; /* for standby; otherwise a warning for the user, or "" */
 };
 

@@ -167,7 +167,8 @@ static void member_absent(void *state, struct member *member, char *details)
         .rank = who->rank,
         .role =
             who->role == ROLE_STANDBY && who->backoff.miss != MISS_NONE ? ROLE_STANDBY : ROLE_NEW,
-        .report.is_home = who->report.is_home,
+        .report = {.is_home = who->report.is_home, .ends_passes = who->report.ends_passes},
+        .waits_in = who->waits_in,
         .has_model = who->has_model,
         .model = who->model,
         .model_hash = who->model_hash,

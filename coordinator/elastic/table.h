@@ -76,6 +76,8 @@ struct group_member {
     struct history refreshed; /* see refresh.h: the newest state that it has had or been sent */
     uint64_t refreshed_ns;
 
+    struct elastic_passes waits_in; /* see waiting.h: its caller is in one of these */
+
     uint64_t cut_off_ns; /* when it became absent while at work; 0: it did not */
 
     bool was_follower; /* in the view before */

@@ -7,8 +7,10 @@
 #include <coordinator/elastic/plan/cost.h>
 #include <coordinator/elastic/plan/remedy.h>
 #include <coordinator/elastic/refresh.h>
+#include <coordinator/elastic/waiting.h>
 
 #include <inttypes.h>
+#include <limits.h>
 
 /* One report may be lost, and the next one late. */
 static const uint64_t heard_within_ns = UINT64_C(3) * REPORT_INTERVAL_NS;
@@ -265,16 +267,19 @@ static int distance_between(const struct group_member *a, const struct group_mem
     return !group_map_shares(a, b, LAYOUT_HOST) + !group_map_shares(a, b, LAYOUT_ZONE);
 }
 
-/* Transfers are spread over the nearest members that can serve them. */
+/* Transfers are spread over the nearest members that can serve them.  One that has the end of the
+ * receiver's pass counts as nearer than all that do not. */
 static uint32_t choose_donor(const struct elastic_view *view, struct group_member *const *ranked,
                              uint32_t rank)
 {
     uint32_t nearest = 0; /* if there is no other, it will first catch up itself */
-    int least_distance = LAYOUT_LEVELS + 1;
+    int least_distance = INT_MAX;
 
     for (uint32_t i = 0; i < view->count; i++) {
         const uint32_t donor = (rank + i) % view->count;
-        const int distance = distance_between(ranked[rank], ranked[donor]);
+        const int detour =
+            waiting_is_served_by(ranked[rank], ranked[donor]) ? 0 : LAYOUT_LEVELS + 1;
+        const int distance = distance_between(ranked[rank], ranked[donor]) + detour;
 
         if (ranked[donor]->role >= ROLE_DONOR && (rank < view->size || donor < view->size) &&
             history_equal(ranked[donor]->report.history, view->start) &&
@@ -556,6 +561,7 @@ void views_install(struct elastic *job)
             roles.decision.roles[at - job->table.all] == ROLE_STANDBY &&
             group_member_is_willing(at) && !job->use_all && !roles.main.is_called)
             note_lack_of_gain(&config, at);
+        waiting_update(at, roles.decision.roles[at - job->table.all], config.leader);
         change_role(job, at, roles.decision.roles[at - job->table.all],
                     reasons[at - job->table.all]);
         if (at->role == ROLE_FOLLOWER || at->role == ROLE_DONOR || refresh_is_wanted(&config, at))
@@ -563,6 +569,7 @@ void views_install(struct elastic *job)
         else if (at->role == ROLE_STANDBY)
             at->transfer = 0;
     }
+    view.wanted_ends = waiting_passes(&job->table, config.leader);
     main_role_install(roles.main, &job->table, main_wait_end_ns(job));
     for (uint32_t rank = 0; rank < view.count; rank++) {
         view.members[rank].peer = member_as_peer(ranked[rank]->member, rank);

@@ -292,10 +292,24 @@ static void begin_pass(struct script *script)
     trainer_use_costs(&script->trainer, &division);
 }
 
+static void note_loop_end(struct script *script)
+{
+    const struct trainer *t = &script->trainer;
+    const bool has_its_end = t->progress.passes == t->pass && !t->progress.is_open;
+
+    if (!script->is_in_open_pass || t->progress.is_stopped)
+        return;
+    script->is_in_open_pass = false;
+    script->ends_seen += has_its_end;
+    script->ends_missed += !has_its_end;
+    script->end_hashes[pass_of(script)] = weights_hash(script);
+}
+
 static void next_phase(struct script *script)
 {
     const struct progress *progress = &script->trainer.progress;
 
+    note_loop_end(script);
     if (script->phase == 1 && progress->passes == 1 && !script->is_at_barrier &&
         !progress->is_open && !progress->is_stopped)
         script->state.weights[SCRIPT_EDITED] = SCRIPT_EDITED;
@@ -560,6 +574,9 @@ void script_run(struct script *script, uint64_t now_ns)
             return;
         }
         result = trainer_poll(&script->trainer, task, now_ns);
+        script->is_in_open_pass |= script->trainer.goal == GOAL_PASS &&
+                                   script->trainer.progress.is_open &&
+                                   script->trainer.progress.passes == script->trainer.pass;
         if (task->kind == GRADWIRE_TASK_COMPUTE && cancels_task(script, task)) {
             task->kind = GRADWIRE_TASK_NONE;
         } else if (task->kind == GRADWIRE_TASK_COMPUTE) {

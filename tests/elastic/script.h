@@ -62,6 +62,11 @@ struct script {
     uint64_t epilogue_ns;              /* after its last loop, if it is the main member then */
     uint64_t evaluation_ns;            /* likewise after each loop */
     uint64_t evaluated[SCRIPT_PASSES]; /* the steps that its state had there; 0: it was not main */
+    /* Of the loops that it was in while the run was: those that it has left with the state of their
+     * end, and with a later one. */
+    uint32_t ends_seen, ends_missed;
+    bool is_in_open_pass;
+    uint64_t end_hashes[SCRIPT_PASSES]; /* of the weights with which it has left each loop */
     uint64_t tasks, saves;
     bool is_waiting, has_failed, makes_nan;
     double added_loss; /* to the one that it reports */

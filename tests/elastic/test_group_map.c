@@ -87,18 +87,19 @@ START_TEST(cuts__give_hosts_of_three_and_two_a_half_each)
 }
 END_TEST
 
-START_TEST(view__ends_with_its_layout_and_rates)
+START_TEST(view__ends_with_its_layout_rates_and_passes)
 {
     /* clang-format off */
     static const uint8_t golden[] = {0, 0, 0, 0,  0, 0, 0, 0,  2, 0, 0, 0,
-                                     1, 2, 0, 0, 0, 0, 0, 0,  3, 0, 0, 0, 0, 0, 0, 0};
+                                     1, 2, 0, 0, 0, 0, 0, 0,  3, 0, 0, 0, 0, 0, 0, 0, 1, 4, 1, 0, 0};
     /* clang-format on */
     static struct elastic_view view = {.group = 1,
                                        .run = 1,
                                        .size = 3,
                                        .count = 3,
                                        .layout = {{{0, 0, 2}}},
-                                       .link_bytes_per_s = {0x201, 3}};
+                                       .link_bytes_per_s = {0x201, 3},
+                                       .wanted_ends = {1, {0x104}}};
     static uint8_t body[ELASTIC_BODY_MAX];
     struct wire_cursor w = wire_writer(body, sizeof body);
 
@@ -109,10 +110,11 @@ START_TEST(view__ends_with_its_layout_and_rates)
 }
 END_TEST
 
-START_TEST(report__ends_with_its_paths)
+START_TEST(report__ends_with_its_paths_and_passes)
 {
-    static const uint8_t golden[] = {7, 0, 0, 0, 1, 9, 0, 0, 0, 1, 2, 0, 0};
-    struct elastic_report sent = {.paths = {.rated_id = 7, .rtts_count = 1, .rtts = {{9, 0x201}}}};
+    static const uint8_t golden[] = {7, 0, 0, 0, 1, 9, 0, 0, 0, 1, 2, 0, 0, 1, 5, 0, 0, 0};
+    struct elastic_report sent = {.paths = {.rated_id = 7, .rtts_count = 1, .rtts = {{9, 0x201}}},
+                                  .kept_ends = {1, {5}}};
     static uint8_t body[ELASTIC_BODY_MAX];
     struct wire_cursor w = wire_writer(body, sizeof body);
 
@@ -132,8 +134,8 @@ int main(void)
     tcase_add_test(tcase, map__waits_before_a_second_correction);
     tcase_add_test(tcase, map__forgets_the_round_trips_of_a_replaced_member);
     tcase_add_test(tcase, cuts__give_hosts_of_three_and_two_a_half_each);
-    tcase_add_test(tcase, view__ends_with_its_layout_and_rates);
-    tcase_add_test(tcase, report__ends_with_its_paths);
+    tcase_add_test(tcase, view__ends_with_its_layout_rates_and_passes);
+    tcase_add_test(tcase, report__ends_with_its_paths_and_passes);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_ENV);
     const int failed = srunner_ntests_failed(runner);

@@ -273,7 +273,7 @@ START_TEST(donor__drops_an_outdated_snapshot_that_was_not_requested)
 
     p->donor = (struct donor){.count = 1, .list = {{.transfer = 1, .until = UINT64_MAX}}};
     donor_prepare(&p->donor);
-    donor_on_snapshot(&p->donor, snapshot, p->log.end.position);
+    donor_on_snapshot(&p->donor, snapshot, p->log.end.position, 0);
     block_release(snapshot);
     donor_advance(&p->donor, &p->log, &peering);
     ck_assert_uint_eq(donor_needed(&p->donor), p->log.end.position);

@@ -89,7 +89,7 @@ static void assemble(struct fuzz_input input)
 {
     static const struct update_log log = {.large_len = SIZE_MAX};
     struct follower follower = {.transfer = 1};
-    bool is_snapshot;
+    enum block_kind kind;
 
     while (input.left > 0) {
         const struct fuzz_input piece = fuzz_take(&input, fuzz_u8(&input));
@@ -102,7 +102,7 @@ static void assemble(struct fuzz_input input)
         fuzz_take(&header, 2 * sizeof(uint64_t));
         if (fuzz_u64(&header) > BLOCK_LEN_MAX || !follower_on_piece(&follower, &log, &r))
             break;
-        block_release(follower_next(&follower, &is_snapshot));
+        block_release(follower_next(&follower, &kind));
     }
     follower_set_transfer(&follower, 0, 0);
 }

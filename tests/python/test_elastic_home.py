@@ -179,6 +179,25 @@ class Home(Case):
             self.assertEqual((joiner.result()["validated"], home.result()["steps"]), ([], len(expected) * EPOCH_STEPS))
             self.assert_same(home.result(), joiner.result())
 
+    def test_a_joiner_on_standby_leaves_its_loop_with_the_weights_of_that_epoch(self):
+        def member(pause, **options):
+            model, optimizer, _ = setup(awkward=False)
+            seen = {}
+            with Elastic(model, optimizer, mode="sync", checkpoint=False, **options) as run:
+                for epoch in run.epochs(LAST_EPOCH + 1):
+                    train_epoch(run, model, pause)
+                    seen[epoch] = copy.deepcopy(model.state_dict())
+            return seen
+
+        address = self.coordinator(2, use_all=False)
+        home = Child(self, member, lambda _: None, join=address, environment=HOME)
+        joiner = Child(self, member, be_slow, join=address)
+        seen, expected = joiner.result(), Child(self, plain_epochs).result()[0]
+        self.assertIn("on standby", joiner.log())
+        self.assertEqual((min(seen), len(home.result())), (0, LAST_EPOCH + 1))
+        for epoch, weights in seen.items():
+            assert_close(weights, expected[epoch], rtol=0, atol=1e-4)
+
     def test_it_gets_the_result_after_leaving_its_loops_early(self):
         def script(epochs, pause):
             model, optimizer, _ = setup(awkward=False)

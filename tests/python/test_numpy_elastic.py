@@ -597,6 +597,28 @@ class Endings(Case):
         self.assert_same(weights, fast.result()[0])
         self.assertEqual((is_main, steps[-1]), (True, 20 * STEPS))
 
+    def test_after_a_loop_a_member_on_standby_has_the_weights_of_its_end(self):
+        address = self.coordinator(2, use_all=False)
+
+        def member(delay_s):
+            net, seen = InPlace(), {}
+            with Elastic(net.model, net.update, state=net.state, join=address, **QUIET) as run:
+                for epoch in run.epochs(12):
+                    for x, y in run.batches((X, Y), batch=BATCH):
+                        time.sleep(delay_s)
+                        run.step(*backpropagate(net.weights, x, y))
+                    seen[epoch] = [array.copy() for array in net.weights]
+                    net.weights[0] *= 0.5
+            return seen, net.weights
+
+        home, slow = Child(self, member, 0.005, environment={"GRADWIRE_IS_HOST": "1"}), Child(self, member, 0.15)
+        (seen, weights), (expected, result) = slow.result(), home.result()
+        self.assertIn("on standby", slow.log())
+        self.assertTrue(0 < len(seen) < len(expected))
+        for epoch, found in seen.items():
+            self.assert_same(found, expected[epoch])
+        self.assert_same(weights, result)
+
 
 class Libraries(Case):
     def test_partial_fit_on_tables_and_sparse_matrices(self):

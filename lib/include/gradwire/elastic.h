@@ -133,8 +133,9 @@ struct gradwire_elastic_options {
      * the run waits for it at the end.  On standby it gets a LOAD task every `refresh_ms` (default
      * 60000), as far as its link allows, after which it should write a checkpoint. */
     uint32_t is_home, refresh_ms;
-    /* Optional, with `is_home`; 1: the member is made active for the end of every pass, however
-     * slow it is, so that its caller sees the weights of each. */
+    /* Optional; 1: the caller sees the weights at the end of a pass that it is in, also after a
+     * stay on standby.  With `is_home`, the member is made active for the end of every pass,
+     * however slow it is, so that its caller sees the weights of each. */
     uint64_t ends_passes;
     /* Optional, with `tensors` and `parameters`; 1: the caller uses gradwire_elastic_hand_in, and
      * accepts GET_GRADIENT tasks in any order of the buckets.  All members must agree. */

@@ -9,6 +9,14 @@
 
 #include <errno.h>
 
+static enum trainer_result give_save(struct trainer *t, struct gradwire_task *task)
+{
+    task->file = t->uses_files ? t->saved->file : -1;
+    task->floats = t->participant->buckets.floats;
+    return task_give(task, GRADWIRE_TASK_SAVE,
+                     t->progress.is_local ? block_floats(t->rounds.agreed, 0) : NULL);
+}
+
 /* Steps that nobody has checked may have put NaN into the optimizer's state. */
 enum trainer_result handover_save(struct trainer *t, struct gradwire_task *task)
 {
@@ -22,13 +30,36 @@ enum trainer_result handover_save(struct trainer *t, struct gradwire_task *task)
                                      : update_log_new_file(&p->log, p->log.usual_snapshot_len);
     if (!t->saved)
         return task_fail_memory(t);
-    task->file = t->uses_files ? t->saved->file : -1;
-    task->floats = p->buckets.floats;
     /* The whole group waits for this snapshot, and no other member has a state to disagree with. */
     task->may_round_state = t->has_unshared_state && elastic_may_compress(&p->model);
     t->has_unshared_state = false;
-    return task_give(task, GRADWIRE_TASK_SAVE,
-                     t->progress.is_local ? block_floats(t->rounds.agreed, 0) : NULL);
+    return give_save(t, task);
+}
+
+bool handover_needs_pass_end(const struct trainer *t)
+{
+    const struct participant *p = t->participant;
+
+    return t->pass_end == PASS_END_REACHED && t->goal == GOAL_PASS && p->ends_passes &&
+           p->view.rank < p->view.size && donor_needs_pass_end(&p->donor, t->pass);
+}
+
+/* The run does not need it, so it goes on if there is no room. */
+enum trainer_result handover_save_pass_end(struct trainer *t, struct gradwire_task *task)
+{
+    const struct update_log *log = &t->participant->log;
+
+    t->snapshot = (struct snapshot){
+        .history = {.position = t->applied, .samples = t->progress.samples}, .origin = t->origin};
+    t->saved = update_log_new_file(log, log->usual_snapshot_len);
+    t->pass_end = t->saved ? PASS_END_SAVING : PASS_END_NONE;
+    return t->saved ? give_save(t, task) : TRAINER_WORK;
+}
+
+bool handover_awaits_pass_end(const struct trainer *t)
+{
+    return t->participant->ends_passes && (t->goal == GOAL_PASS || t->goal == GOAL_NONE) &&
+           t->progress.passes == t->pass;
 }
 
 /* After a failure the next poll asks again, for a file in memory. */
@@ -44,6 +75,10 @@ void handover_take_state(struct trainer *t, const struct gradwire_task *task)
         t->has_failed_to_save = false;
         return;
     }
+    block_release(t->saved);
+    t->saved = NULL;
+    if (t->pass_end == PASS_END_SAVING)
+        return;
     if (t->has_failed_to_save) {
         failure_set(
             &t->failure, GRADWIRE_ENOMEM,
@@ -51,8 +86,40 @@ void handover_take_state(struct trainer *t, const struct gradwire_task *task)
             "directory with enough space");
     }
     t->has_failed_to_save = true;
-    block_release(t->saved);
-    t->saved = NULL;
+}
+
+/* Returns the end of the caller's pass if that has come with the snapshot, and drops any other. */
+static struct block *take_pass_end(struct trainer *t)
+{
+    struct block *end = t->participant->pass_end;
+    struct snapshot snapshot;
+    struct progress progress;
+
+    t->participant->pass_end = NULL;
+    if (end && t->goal == GOAL_PASS && t->progress.passes == t->pass &&
+        snapshot_read(&snapshot, &progress, end, t->participant->buckets.floats) &&
+        progress.passes == t->pass + 1 && !progress.is_open)
+        return end;
+    block_release(end);
+    return NULL;
+}
+
+/* The snapshot with this progress is about to be loaded. */
+static void note_missed_passes(struct trainer *t, const struct progress *progress)
+{
+    const bool has_waited =
+        t->goal == GOAL_PASS && t->progress.is_open && handover_awaits_pass_end(t);
+    const bool is_later = progress->passes + progress->is_open > t->pass + 1;
+
+    if (t->settings.has_own_data && t->goal == GOAL_BARRIER && progress->passes > t->pass) {
+        text_format(t->note, sizeof t->note,
+                    "the group has ended %u loops without this member's samples, since it was late",
+                    progress->passes - t->pass);
+    } else if (has_waited && is_later) {
+        text_format(t->note, sizeof t->note,
+                    "no member has the weights with which this loop ended, so the code after it "
+                    "sees later ones, as after resuming");
+    }
 }
 
 enum trainer_result handover_start_load(struct trainer *t)
@@ -60,19 +127,19 @@ enum trainer_result handover_start_load(struct trainer *t)
     const uint32_t passes = t->progress.passes;
     struct progress progress;
 
-    t->held = t->participant->snapshot;
-    t->participant->snapshot = NULL;
+    t->held = take_pass_end(t);
+    t->pass_end = t->held ? PASS_END_LOADED : PASS_END_NONE;
+    if (!t->held) {
+        t->held = t->participant->snapshot;
+        t->participant->snapshot = NULL;
+    }
     if (!snapshot_read(&t->snapshot, &progress, t->held, t->participant->buckets.floats))
         return task_fail_history(t);
     if (progress.is_local && !rounds_open(&t->rounds))
         return task_fail_memory(t);
     if (!t->uses_files && !(t->mapped = block_map(t->held)))
         return task_fail_memory(t);
-    if (t->settings.has_own_data && t->goal == GOAL_BARRIER && progress.passes > t->pass) {
-        text_format(t->note, sizeof t->note,
-                    "the group has ended %u loops without this member's samples, since it was late",
-                    progress.passes - t->pass);
-    }
+    note_missed_passes(t, &progress);
     local_discard(t);
     if (!progress.is_local)
         local_close(t);
@@ -143,8 +210,12 @@ bool handover_release(struct trainer *t)
         update_log_replace(&p->log, t->applied - 1, t->held, t->spilled);
         donor_replace(&p->donor, t->held, t->spilled);
     }
-    if (t->saved && update_log_continues(&p->log, t->snapshot.history)) {
-        donor_on_snapshot(&p->donor, t->saved, t->applied);
+    if (t->pass_end == PASS_END_SAVING) {
+        if (t->saved)
+            donor_on_pass_end(&p->donor, t->saved, t->applied, t->pass);
+        t->pass_end = PASS_END_NONE;
+    } else if (t->saved && update_log_continues(&p->log, t->snapshot.history)) {
+        donor_on_snapshot(&p->donor, t->saved, t->applied, t->progress.passes);
         p->has_news = true;
     }
     block_unmap(t->held, t->mapped);

@@ -15,6 +15,14 @@ enum trainer_result handover_save(struct trainer *t, struct gradwire_task *task)
 enum trainer_result handover_start_load(struct trainer *t);
 enum trainer_result handover_load(struct trainer *t, struct gradwire_task *task);
 
+/* Before the caller leaves its pass: whether a different member may want that state (pass_ends.h).
+ */
+bool handover_needs_pass_end(const struct trainer *t);
+enum trainer_result handover_save_pass_end(struct trainer *t, struct gradwire_task *task);
+
+/* Whether the caller is in its pass or may be about to begin it, and is to see its end. */
+bool handover_awaits_pass_end(const struct trainer *t);
+
 /* With the lock, once the caller is done with `held`.  false: WORK_SPILL has to come first. */
 bool handover_release(struct trainer *t);
 

@@ -149,12 +149,20 @@ static bool on_snapshot(struct participant *p, struct block *block)
     if (!snapshot_read(&snapshot, &progress, block, p->model.count))
         return false;
     update_log_reset(&p->log, snapshot.history);
+    pass_ends_truncate(&p->donor.ends, snapshot.history.position);
     p->is_local = progress.is_local;
     block_release(p->snapshot);
     p->snapshot = block_hold(block);
     p->opened = p->good_rank = 0;
     p->has_offer = false;
     return true;
+}
+
+/* The trainer checks it.  It is in the first of two until it has loaded that. */
+static void on_pass_end(struct participant *p, struct block *block)
+{
+    if (!p->pass_end)
+        p->pass_end = block_hold(block);
 }
 
 static bool on_entry(struct participant *p, struct block *block)
@@ -207,17 +215,21 @@ static bool may_ask_donor(const struct participant *p)
 static bool follow(struct participant *p)
 {
     struct follower *follower = &p->follower;
-    bool ok = true, is_snapshot = false;
+    enum block_kind kind = BLOCK_ENTRY;
+    bool ok = true;
 
     if (may_ask_donor(p))
-        follower_advance(follower, history_to_continue(p), p->peering);
-    for (struct block *block;
-         ok && !is_log_full(p) && (block = follower_next(follower, &is_snapshot));) {
-        ok = is_snapshot             ? on_snapshot(p, block)
-             : follower->number == 1 ? block->len == 0
-                                     : on_entry(p, block);
+        follower_advance(follower, history_to_continue(p), p->pass_end ? 0 : p->caller.asked_end,
+                         p->peering);
+    for (struct block *block; ok && !is_log_full(p) && (block = follower_next(follower, &kind));) {
+        if (kind == BLOCK_PASS_END)
+            on_pass_end(p, block);
+        else if (kind == BLOCK_SNAPSHOT)
+            ok = on_snapshot(p, block);
+        else
+            ok = follower->number == 1 ? block->len == 0 : on_entry(p, block);
         block_release(block);
-        p->has_state |= ok;
+        p->has_state |= ok && kind != BLOCK_PASS_END;
     }
     if (follower->transfer != 0)
         adopt_transfer_rate(p);
@@ -342,15 +354,15 @@ static const char *on_view(struct participant *p, const struct input *input)
     if (elastic_view_is_standby(view) && !was_on_standby && !p->caller.is_finished &&
         p->leaving == LEAVING_NOT)
         actions_event(p->uplink->out, EVENT_NOTE, "on standby: %s", view->reason);
+    donor_set_view(&p->donor, view);
     if (view->rank == view->count) {
-        end_transfers(p);
+        follower_set_transfer(&p->follower, 0, 0);
         return NULL;
     }
     const struct view_member *listed = &view->members[view->rank];
 
     if (view->reason[0] && !listed->is_refresh)
         actions_event(p->uplink->out, EVENT_WARNING_TEXT, "%s", view->reason);
-    donor_set_view(&p->donor, view);
     follower_set_transfer(&p->follower, listed->transfer, listed->donor);
     if (listed->transfer == 0 && !history_equal(p->log.end, view->start))
         return "the coordinator's view does not fit this member's state";
@@ -733,7 +745,9 @@ void participant_fini(struct participant *participant)
     halt(&participant);
     update_log_reset(&participant->log, participant->log.end);
     block_release(participant->snapshot);
-    participant->snapshot = NULL;
+    block_release(participant->pass_end);
+    participant->snapshot = participant->pass_end = NULL;
+    pass_ends_truncate(&participant->donor.ends, 0);
 }
 
 int participant_open_worker(struct worker **out, struct participant *participant,

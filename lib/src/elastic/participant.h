@@ -43,6 +43,7 @@ struct caller {
     uint64_t resumed_ns;    /* when it last stopped waiting or moving a state, or began a step */
     uint64_t steps;         /* of its optimizer */
     bool may_end_pass;      /* the next exchange could be the last of its pass */
+    uint32_t asked_end;     /* 1 + the pass whose end it is to see; 0: none */
     bool wants_stop;
     bool is_finished, is_leaving, can_save;
     enum elastic_saving saving; /* of the result with this history: */
@@ -70,6 +71,7 @@ struct participant {
 
     struct update_log log;
     struct block *snapshot; /* received, and not yet loaded; the log begins after it */
+    struct block *pass_end; /* an earlier one that came with it (pass_ends.h); NULL: none */
     bool has_state;         /* its history has been that of the group */
     bool is_local;          /* at the end of the log */
     uint64_t good_rank;     /* as in a report */

@@ -224,6 +224,7 @@ static void describe_ending(struct participant *p, struct elastic_report *report
     report->is_main = p->is_main;
     report->is_home = p->is_home;
     report->ends_passes = p->ends_passes;
+    report->kept_ends = pass_ends_list(&p->donor.ends);
     report->may_end_pass = caller->may_end_pass;
     report->refresh_ns = p->refresh_ns;
     report->wants_stop = caller->wants_stop;

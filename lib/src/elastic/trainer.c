@@ -384,6 +384,7 @@ static bool record(struct trainer *t, const struct contribution *list, uint32_t 
         t->loss = (double)NAN;
     if (t->progress.passes != passes)
         t->own.used = 0;
+    t->pass_end = t->progress.passes != passes ? PASS_END_REACHED : PASS_END_NONE;
     return true;
 }
 
@@ -574,6 +575,9 @@ static void note_unused_data(struct trainer *t)
 
 static enum trainer_result done(struct trainer *t, struct gradwire_task *task)
 {
+    if (handover_needs_pass_end(t))
+        return handover_save_pass_end(t, task);
+    t->pass_end = PASS_END_NONE;
     if (t->goal == GOAL_PASS && t->settings.has_own_data && !t->progress.is_stopped)
         note_unused_data(t);
     t->pass += t->goal == GOAL_PASS;
@@ -717,6 +721,8 @@ static enum trainer_result choose(struct trainer *t, struct gradwire_task *task,
     struct participant *p = t->participant;
     const bool is_behind = !t->is_alone && t->applied < p->log.end.position;
 
+    if (t->pass_end == PASS_END_LOADED && t->goal == GOAL_PASS)
+        return t->rounds.is_stale ? local_refresh(t) : done(t, task);
     if (p->snapshot)
         return handover_start_load(t);
     if (sync_is_handing_in(t) && !is_leaving(t))
@@ -781,6 +787,7 @@ static void publish(struct trainer *t, enum trainer_result result, uint64_t now_
     caller->is_finished = t->goal == GOAL_FINISH && !has_work && (is_waiting || before.is_finished);
     caller->is_leaving = t->goal == GOAL_LEAVE;
     caller->may_end_pass = progress_may_end_pass(&t->progress);
+    caller->asked_end = handover_awaits_pass_end(t) ? t->pass + 1 : 0;
     caller->wants_stop = t->goal == GOAL_STOP && caller->is_in_pass;
     caller->can_save = t->can_save;
     caller->saving = t->saving;

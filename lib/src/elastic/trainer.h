@@ -26,6 +26,7 @@
  *     sweep.weights         1      local, without a list of tensors; otherwise a bucket
  *     exchange.scratch, and the log's recent entries: 4 and 2 buckets
  *     saved, held, spilled  files, for a transfer
+ *     donor.ends            files, while a member without a share waits in an earlier pass
  *     recovery              files, in the rounds of mode auto: two states
  */
 
@@ -182,7 +183,13 @@ struct trainer {
     enum gradwire_task_kind load; /* the next task, which takes the state in `held`, or NONE */
     bool may_spill, has_failed_to_save;
     struct block *saved, *spilled; /* for the donor: a snapshot, and a copy of `held` */
-    struct snapshot snapshot;      /* that is being saved or loaded */
+    enum {
+        PASS_END_NONE,
+        PASS_END_REACHED, /* by the latest exchange, and the caller has not left the pass */
+        PASS_END_SAVING,
+        PASS_END_LOADED /* the caller leaves its pass before it loads the snapshot that follows */
+    } pass_end;
+    struct snapshot snapshot; /* that is being saved or loaded */
 
     struct elastic_times times;
     struct timing timing;

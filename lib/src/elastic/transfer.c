@@ -9,7 +9,7 @@ static const uint64_t want_again_ns = 100000000;
 static const uint64_t measured_min_ns = 250000000; /* then a shorter block shows the rate too */
 
 enum {
-    WANT_LEN = 32,
+    WANT_LEN = 36,
     RATE_LEN = 8,
     PIECE_HEADER = 41,
     PIECE_LEN_MAX = 64000,
@@ -22,7 +22,7 @@ enum {
 
 struct piece {
     uint64_t transfer, number, len, offset, backlog;
-    bool is_snapshot;
+    enum block_kind kind;
 };
 
 static void wire_piece(struct wire_cursor *c, struct piece *piece)
@@ -32,7 +32,8 @@ static void wire_piece(struct wire_cursor *c, struct piece *piece)
     wire_u64(c, &piece->len);
     wire_u64(c, &piece->offset);
     wire_u64(c, &piece->backlog);
-    wire_bool(c, &piece->is_snapshot);
+    wire_narrow(c, &piece->kind, 1);
+    wire_check(c, piece->kind < BLOCK_KINDS);
 }
 
 /* ---------- the donor ---------- */
@@ -45,10 +46,30 @@ static struct outgoing *find_outgoing(struct donor *donor, uint64_t transfer)
     return NULL;
 }
 
+static void drop_blocks(struct outgoing *out)
+{
+    block_release(out->block);
+    block_release(out->pass_end);
+    out->block = out->pass_end = NULL;
+}
+
+static bool has_followers(const struct donor *donor)
+{
+    for (uint32_t i = 0; i < donor->count; i++)
+        if (donor->list[i].until == UINT64_MAX)
+            return true;
+    return false;
+}
+
 void donor_set_view(struct donor *donor, const struct elastic_view *view)
 {
-    struct donor next = {.count = 0};
+    struct donor next = {.ends = donor->ends, .wanted_ends = donor->wanted_ends};
 
+    /* The coordinator does not know yet how far the followers of the last view have come. */
+    if (view) {
+        next.wanted_ends = view->wanted_ends;
+        pass_ends_retain(&next.ends, &view->wanted_ends, has_followers(donor));
+    }
     for (uint32_t rank = 0; view && rank < view->count; rank++) {
         const struct view_member *listed = &view->members[rank];
         struct outgoing *known = find_outgoing(donor, listed->transfer);
@@ -65,10 +86,10 @@ void donor_set_view(struct donor *donor, const struct elastic_view *view)
             out->until = 0;
         next.count++;
         if (known)
-            known->block = NULL;
+            known->block = known->pass_end = NULL;
     }
     for (uint32_t i = 0; i < donor->count; i++)
-        block_release(donor->list[i].block);
+        drop_blocks(&donor->list[i]);
     *donor = next;
 }
 
@@ -84,27 +105,43 @@ void donor_prepare(struct donor *donor)
 
 static void drop_held_snapshot(struct outgoing *out)
 {
-    block_release(out->block);
-    out->block = NULL;
+    drop_blocks(out);
     out->is_snapshot = false;
     out->state = OUTGOING_UNASKED;
+}
+
+/* A follower that has been overtaken has come as far as the entries that it was sent. */
+static void add_pass_end(const struct donor *donor, struct outgoing *out)
+{
+    struct block *end = NULL;
+
+    if (out->number > 0)
+        end = pass_ends_first_after(&donor->ends, out->next);
+    else if (out->asked_end > 0)
+        end = pass_ends_find(&donor->ends, out->asked_end - 1);
+    out->pass_end = end ? block_hold(end) : NULL;
 }
 
 bool donor_on_want(struct donor *donor, const struct update_log *log, struct wire_cursor *r)
 {
     struct history history = {0};
     uint64_t transfer = 0;
+    uint32_t asked_end = 0;
 
     wire_u64(r, &transfer);
     wire_history(r, &history);
+    wire_u32(r, &asked_end);
     if (!read_done(r))
         return false;
     struct outgoing *out = find_outgoing(donor, transfer);
 
     if (!out)
         return true;
+    out->asked_end = asked_end;
     if (out->is_held && update_log_continues(log, history))
         drop_held_snapshot(out);
+    if (out->is_held && out->block)
+        add_pass_end(donor, out);
     out->is_held = false;
     if (out->state != OUTGOING_UNASKED)
         return true;
@@ -131,17 +168,38 @@ bool donor_needs_snapshot(const struct donor *donor)
     return false;
 }
 
-void donor_on_snapshot(struct donor *donor, struct block *snapshot, uint64_t position)
+void donor_on_snapshot(struct donor *donor, struct block *snapshot, uint64_t position,
+                       uint32_t pass)
 {
     for (struct outgoing *out = donor->list; out < donor->list + donor->count; out++) {
         if (out->state != OUTGOING_NEEDS_SNAPSHOT)
             continue;
+        add_pass_end(donor, out);
+        out->snapshot_pass = pass + 1;
         out->state = OUTGOING_SENDING;
         out->block = block_hold(snapshot);
         out->is_snapshot = true;
         out->snapshot_len = snapshot->len;
         out->next = position;
     }
+}
+
+bool donor_needs_pass_end(const struct donor *donor, uint32_t pass)
+{
+    return elastic_passes_include(&donor->wanted_ends, pass) || has_followers(donor);
+}
+
+void donor_on_pass_end(struct donor *donor, struct block *snapshot, uint64_t position,
+                       uint32_t pass)
+{
+    struct pass_end end = {.snapshot = snapshot,
+                           .pass = pass,
+                           .position = position,
+                           .is_pinned = elastic_passes_include(&donor->wanted_ends, pass)};
+
+    for (uint32_t i = 0; i < donor->count; i++)
+        end.is_pinned |= donor->list[i].snapshot_pass == pass + 1;
+    pass_ends_add(&donor->ends, end);
 }
 
 bool donor_needs_entry(const struct donor *donor, uint64_t position, const struct block *block)
@@ -164,11 +222,15 @@ void donor_replace(struct donor *donor, const struct block *block, struct block 
 
 static bool send_piece(struct outgoing *out, const struct update_log *log, struct peering *peering)
 {
-    const size_t left = out->block->len - out->sent_len;
+    struct block **block = out->pass_end ? &out->pass_end : &out->block;
+    const enum block_kind kind = out->pass_end      ? BLOCK_PASS_END
+                                 : out->is_snapshot ? BLOCK_SNAPSHOT
+                                                    : BLOCK_ENTRY;
+    const size_t left = (*block)->len - out->sent_len;
     const size_t len = left < PIECE_LEN_MAX ? left : PIECE_LEN_MAX;
     struct piece piece = {
-        out->transfer,   out->number, out->block->len, out->sent_len, log->end.position - out->next,
-        out->is_snapshot};
+        out->transfer, out->number, (*block)->len, out->sent_len, log->end.position - out->next,
+        kind};
     uint8_t *bytes = peer_message_send(peering, out->rank, PEER_PIECE, PIECE_HEADER + len);
     struct wire_cursor w = wire_writer(bytes, PIECE_HEADER + len);
 
@@ -179,14 +241,13 @@ static bool send_piece(struct outgoing *out, const struct update_log *log, struc
         out->delivered = (struct deliveries){0};
     }
     wire_piece(&w, &piece);
-    peering->uplink->out->failed |=
-        !block_read(out->block, out->sent_len, bytes + PIECE_HEADER, len);
+    peering->uplink->out->failed |= !block_read(*block, out->sent_len, bytes + PIECE_HEADER, len);
     out->sent_len += len;
     if (len == left) {
-        block_release(out->block);
-        out->block = NULL;
+        block_release(*block);
+        *block = NULL;
         out->sent_len = 0;
-        out->is_snapshot = false;
+        out->is_snapshot = kind == BLOCK_PASS_END;
         out->number++;
     }
     return true;
@@ -264,8 +325,7 @@ static bool is_overtaken(const struct donor *donor, const struct outgoing *out,
 static void give_up(struct outgoing *out, struct peering *peering)
 {
     out->state = OUTGOING_OVER;
-    block_release(out->block);
-    out->block = NULL;
+    drop_blocks(out);
     uplink_send(peering->uplink,
                 (struct message){.kind = MSG_FAULT,
                                  .fault = {.cause = ELASTIC_FAULT_BEHIND, .peer_id = out->id}});
@@ -314,7 +374,7 @@ struct incoming {
     struct block *block;
     uint64_t number, backlog;
     size_t missing_len;
-    bool is_snapshot;
+    enum block_kind kind;
 };
 
 static struct incoming **find_incoming(struct follower *follower, uint64_t number)
@@ -346,7 +406,8 @@ void follower_set_transfer(struct follower *follower, uint64_t transfer, uint32_
     follower->donor = donor;
 }
 
-void follower_advance(struct follower *follower, struct history history, struct peering *peering)
+void follower_advance(struct follower *follower, struct history history, uint32_t asked_end,
+                      struct peering *peering)
 {
     const uint64_t now = peering->uplink->now;
 
@@ -360,12 +421,13 @@ void follower_advance(struct follower *follower, struct history history, struct 
         return;
     wire_u64(&w, &follower->transfer);
     wire_history(&w, &history);
+    wire_u32(&w, &asked_end);
 }
 
 static struct incoming *new_incoming(const struct piece *piece, const struct update_log *log)
 {
     struct incoming *incoming = malloc(sizeof *incoming);
-    struct block *block = piece->is_snapshot || update_log_prefers_file(log, piece->len)
+    struct block *block = piece->kind != BLOCK_ENTRY || update_log_prefers_file(log, piece->len)
                               ? update_log_new_file(log, piece->len)
                               : block_new(piece->len);
 
@@ -374,10 +436,8 @@ static struct incoming *new_incoming(const struct piece *piece, const struct upd
         free(incoming);
         return NULL;
     }
-    *incoming = (struct incoming){.block = block,
-                                  .number = piece->number,
-                                  .missing_len = piece->len,
-                                  .is_snapshot = piece->is_snapshot};
+    *incoming = (struct incoming){
+        .block = block, .number = piece->number, .missing_len = piece->len, .kind = piece->kind};
     return incoming;
 }
 
@@ -424,14 +484,22 @@ bool follower_awaits_rate(const struct follower *follower)
     return follower->expects_rate && !follower->has_received_rate;
 }
 
-struct block *follower_next(struct follower *follower, bool *is_snapshot)
+static bool is_complete(const struct incoming *incoming)
+{
+    return incoming && incoming->missing_len == 0;
+}
+
+struct block *follower_next(struct follower *follower, enum block_kind *kind)
 {
     struct incoming **at = find_incoming(follower, follower->number);
 
-    if (!*at || (*at)->missing_len > 0)
+    if (!is_complete(*at))
+        return NULL;
+    if ((*at)->kind == BLOCK_PASS_END &&
+        !is_complete(*find_incoming(follower, follower->number + 1)))
         return NULL;
     follower->number++;
     follower->backlog = (*at)->backlog;
-    *is_snapshot = (*at)->is_snapshot;
+    *kind = (*at)->kind;
     return take_incoming(at);
 }

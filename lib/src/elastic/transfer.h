@@ -13,6 +13,8 @@
  * the large blocks in files.  If that happens repeatedly the link is too slow, and the donor gives
  * up.
  *
+ * A snapshot may have the end of the follower's pass in front of it (pass_ends.h).
+ *
  * Only the sender's transport knows a rate, so the donor reports it for the longest block so far.
  *
  *     unasked -> sending -> over
@@ -21,11 +23,16 @@
  *     needs snapshot <- overtaken
  */
 
+#include "pass_ends.h"
 #include "peer_message.h"
 #include "update_log.h"
 
+enum block_kind { BLOCK_ENTRY, BLOCK_SNAPSHOT, BLOCK_PASS_END, BLOCK_KINDS };
+
 /* Starts zeroed. */
 struct donor {
+    struct pass_ends ends;
+    struct elastic_passes wanted_ends; /* by the view */
     bool is_idle; /* set by the owner: its log has stopped growing, so a snapshot delays no work */
     uint32_t count;
     struct outgoing {
@@ -38,9 +45,12 @@ struct donor {
         } state;
         uint64_t transfer;
         uint32_t rank, id;
-        uint64_t next, until; /* positions of entries; `until` is 0 for only a snapshot */
-        struct block *block;  /* being sent */
-        uint64_t number;      /* of that block */
+        uint64_t next, until;   /* positions of entries; `until` is 0 for only a snapshot */
+        struct block *block;    /* being sent */
+        struct block *pass_end; /* is sent before that, which is a snapshot; NULL: none */
+        uint32_t asked_end;     /* 1 + the pass in which the follower waits; 0: none */
+        uint32_t snapshot_pass; /* 1 + the pass of its latest snapshot; 0: none */
+        uint64_t number;        /* of the block being sent */
         size_t sent_len;
         bool is_snapshot;
         bool is_held;          /* donor_prepare has begun it, and no request has come */
@@ -66,7 +76,12 @@ bool donor_on_want(struct donor *donor, const struct update_log *log, struct wir
 
 bool donor_awaits_request(const struct donor *donor);
 bool donor_needs_snapshot(const struct donor *donor);
-void donor_on_snapshot(struct donor *donor, struct block *snapshot, uint64_t position);
+void donor_on_snapshot(struct donor *donor, struct block *snapshot, uint64_t position,
+                       uint32_t pass);
+
+bool donor_needs_pass_end(const struct donor *donor, uint32_t pass);
+void donor_on_pass_end(struct donor *donor, struct block *snapshot, uint64_t position,
+                       uint32_t pass);
 
 /* Whether the entry at this position, in this block, is still to be sent. */
 bool donor_needs_entry(const struct donor *donor, uint64_t position, const struct block *block);
@@ -94,8 +109,10 @@ struct follower {
 /* Continues a transfer with the same number.  0 ends it. */
 void follower_set_transfer(struct follower *follower, uint64_t transfer, uint32_t donor);
 
-/* The donor may not have its view yet, so this asks again until it answers. */
-void follower_advance(struct follower *follower, struct history history, struct peering *peering);
+/* The donor may not have its view yet, so this asks again until it answers.  `asked_end` is as in
+ * struct outgoing. */
+void follower_advance(struct follower *follower, struct history history, uint32_t asked_end,
+                      struct peering *peering);
 
 /* false: the message is malformed, or its block cannot be stored. */
 bool follower_on_piece(struct follower *follower, const struct update_log *log,
@@ -108,7 +125,8 @@ bool follower_on_rate(struct follower *follower, struct wire_cursor *r);
  * Until then, the follower knows neither its link nor its backlog. */
 bool follower_awaits_rate(const struct follower *follower);
 
-/* The next block, with its reference, or NULL if that is not complete. */
-struct block *follower_next(struct follower *follower, bool *is_snapshot);
+/* The next block, with its reference, or NULL if that is not complete.  The end of a pass
+ * also waits for the block after it. */
+struct block *follower_next(struct follower *follower, enum block_kind *kind);
 
 #endif

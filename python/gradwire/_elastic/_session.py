@@ -227,6 +227,8 @@ class BaseSession(abc.ABC, Generic[_Held]):
         self.use_seed(self.status().seed)
         self._is_seed_final = True
         status = self.status()
+        # Without the run's state it does not know its epoch.
+        self._needs_barrier |= ROLES[status.role] == "standby" and not self._has_peer_state()
         if self.references.is_used and status.is_main and status.members > 1 and not self._has_peer_state():
             self.references.owes_attachment = True
 
@@ -411,10 +413,14 @@ class BaseSession(abc.ABC, Generic[_Held]):
             self.loops.behind, self.earlier_steps, self._is_torn = self._resumed, state["step"], False
         return reference
 
+    def _is_at_loop_end(self) -> bool:
+        """Whether the script's loop has had its last step. A state from there is not checked."""
+        return bool(self.status().passes > self.loops.next_pass)
+
     def _capture_reference(self) -> StateDict:
         """For a SAVE task."""
         reference = self.references.at(self.weights_position())
-        self.references.owes_attachment |= self.references.is_used and not reference
+        self.references.owes_attachment |= self.references.is_used and not (reference or self._is_at_loop_end())
         return {_REFERENCE: reference.to_text()} if reference else {}
 
     def _receive_reference(self, state: StateDict) -> None:
@@ -437,7 +443,8 @@ class BaseSession(abc.ABC, Generic[_Held]):
             expected = references.expected_at(self.weights_position())
             return bool(expected and expected.samples != self.member.samples())
         if kind == Kind.SAVE:  # Within a step, its first micro-batch has given the result.
-            return not (self.has_computed or self.loops.behind or references.at(self.weights_position()))
+            is_needless = self.has_computed or self.loops.behind or self._is_at_loop_end()
+            return not (is_needless or references.at(self.weights_position()))
         return kind == Kind.ATTACHMENT and not references.is_checked
 
     def end_saving(self) -> None:
