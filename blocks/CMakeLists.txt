@@ -9,11 +9,11 @@ add_library(blocks STATIC band_sum.c search/candidates.c elements.c search/exact
   device_panels.c device_tile.c file_fingerprint.c matrix_file.c strip_pool.c ops/inference.c ops/product.c ops/search.c ops/sum.c
   search/corpus_search.c search/key_vector.c search/rough_score.c search/rounded_corpus.c search/stored_rows.c)
 set_source_files_properties(band_sum.c elements.c search/exact_score.c search/principal_axes.c search/search_filter.c search/search_method.c
-  search/key_vector.c search/rough_score.c PROPERTIES COMPILE_OPTIONS "-O3;-fno-trapping-math")
+  search/device_rows.c search/key_vector.c search/rough_score.c PROPERTIES COMPILE_OPTIONS "-O3;-fno-trapping-math")
 set_source_files_properties(file_fingerprint.c matrix_file.c PROPERTIES COMPILE_DEFINITIONS _GNU_SOURCE)
 target_sources(blocks PRIVATE integer_product.c)
 set_source_files_properties(integer_product.c PROPERTIES COMPILE_OPTIONS "-O3;-fno-trapping-math")
-target_sources(blocks PRIVATE search/best_matches.c search/cluster_centre.c search/cluster_pairs.c search/cluster_search.c search/device_screen.c search/exact_grid.c search/few_rows.c search/row_clusters.c search/zero_ties.c)
+target_sources(blocks PRIVATE search/best_matches.c search/cluster_centre.c search/cluster_pairs.c search/cluster_search.c search/device_rows.c search/device_screen.c search/exact_grid.c search/few_rows.c search/row_clusters.c search/zero_ties.c)
 set_source_files_properties(search/cluster_centre.c search/cluster_pairs.c search/exact_grid.c search/few_rows.c search/row_clusters.c search/zero_ties.c
   PROPERTIES COMPILE_OPTIONS "-O3;-fno-trapping-math")
 set_property(SOURCE search/exact_score.c APPEND PROPERTY COMPILE_OPTIONS -fno-math-errno)

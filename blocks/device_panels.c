@@ -3,17 +3,21 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/queue.h>
 
 enum { BUCKETS = 4096, CAPACITY_MIN = 4096, LARGE_TILES_MAX = 4 };
 
+static const size_t compared_len = offsetof(struct device_panel_name, version);
+
 struct device_panel {
     struct device_panel_name name;
     LIST_ENTRY(device_panel) by_name, by_owner; /* unless the owner is 0 */
     TAILQ_ENTRY(device_panel) idle;             /* while it has no users */
     struct device_memory *memory;
+    void *notes;
     size_t capacity;
     uint32_t users;
     bool is_filled;
@@ -57,9 +61,27 @@ static void drop_name(struct device_panel *panel)
     panel->name.owner = 0;
 }
 
+static void drop_notes(struct device_panel *panel)
+{
+    free(panel->notes);
+    panel->notes = NULL;
+}
+
+/* Its users may go on. */
+static void forget(struct device_panels *panels, struct device_panel *panel)
+{
+    drop_name(panel);
+    if (panel->users > 0)
+        return;
+    drop_notes(panel);
+    TAILQ_REMOVE(&panels->idle, panel, idle);
+    TAILQ_INSERT_HEAD(&panels->idle, panel, idle);
+}
+
 static void release(struct device_panels *panels, struct device_panel *panel)
 {
     nn_lane_release(panels->lane, panel->memory);
+    free(panel->notes);
     free(panel);
 }
 
@@ -67,6 +89,7 @@ static struct device_panel *take_idle(struct device_panels *panels, struct devic
 {
     TAILQ_REMOVE(&panels->idle, panel, idle);
     drop_name(panel);
+    drop_notes(panel);
     return panel;
 }
 
@@ -99,14 +122,14 @@ uint64_t device_panels_owner_of_key(uint64_t key)
 
 static struct bucket *bucket_of(struct device_panels *panels, const struct device_panel_name *name)
 {
-    return &panels->by_name[nn_hash64(name, sizeof *name) % BUCKETS];
+    return &panels->by_name[nn_hash64(name, compared_len) % BUCKETS];
 }
 
 static struct device_panel *find(struct device_panels *panels, const struct device_panel_name *name)
 {
     struct device_panel *panel = LIST_FIRST(bucket_of(panels, name));
 
-    while (panel && memcmp(&panel->name, name, sizeof *name) != 0)
+    while (panel && memcmp(&panel->name, name, compared_len) != 0)
         panel = LIST_NEXT(panel, by_name);
     return panel;
 }
@@ -181,6 +204,10 @@ int device_panels_take(struct device_panels *panels, const struct device_panel_n
     pthread_mutex_lock(&panels->lock);
     while ((panel = find(panels, name)) && !panel->is_filled)
         pthread_cond_wait(&panels->filled, &panels->lock);
+    if (panel && panel->name.version != name->version) {
+        forget(panels, panel);
+        panel = NULL;
+    }
     *is_new = !panel;
     if (!panel) {
         err = add(panels, name, len, out);
@@ -211,17 +238,23 @@ void device_panels_return(struct device_panels *panels, struct device_panel *pan
     if (!panel)
         return;
     pthread_mutex_lock(&panels->lock);
-    panel->users--;
-    if (panel->users == 0 && panel->name.owner == 0)
-        TAILQ_INSERT_HEAD(&panels->idle, panel, idle);
-    else if (panel->users == 0)
+    if (--panel->users == 0)
         TAILQ_INSERT_TAIL(&panels->idle, panel, idle);
+    if (panel->name.owner == 0)
+        forget(panels, panel);
     pthread_mutex_unlock(&panels->lock);
 }
 
 struct device_memory *device_panel_memory(const struct device_panel *panel)
 {
     return panel->memory;
+}
+
+void *device_panel_notes(struct device_panel *panel, size_t len)
+{
+    if (!panel->notes)
+        panel->notes = malloc(len);
+    return panel->notes;
 }
 
 void device_panels_forget(struct device_panels *panels, uint64_t owner)
@@ -232,13 +265,8 @@ void device_panels_forget(struct device_panels *panels, uint64_t owner)
     struct device_panel *panel = LIST_FIRST(&panels->by_owner[owner % BUCKETS]);
     for (struct device_panel *next; panel; panel = next) {
         next = LIST_NEXT(panel, by_owner);
-        if (panel->name.owner != owner)
-            continue;
-        drop_name(panel);
-        if (panel->users == 0) {
-            TAILQ_REMOVE(&panels->idle, panel, idle);
-            TAILQ_INSERT_HEAD(&panels->idle, panel, idle);
-        }
+        if (panel->name.owner == owner)
+            forget(panels, panel);
     }
     pthread_mutex_unlock(&panels->lock);
 }

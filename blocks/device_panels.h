@@ -18,7 +18,10 @@ struct device_panel_name {
     uint64_t owner;       /* 0: the panel is used only once */
     uint32_t stored, f64; /* its enum block_type, and the type to which it is widened */
     struct panel panel;
+    uint64_t version; /* a panel replaces the one whose name differs only in this */
 };
+
+enum { DEVICE_PANELS_FRAME_OWNER = 1 }; /* of device_rows.h.  No operand has the key 0 */
 
 struct device_panels;
 struct device_panel;
@@ -43,6 +46,10 @@ void device_panels_end_filling(struct device_panels *panels, struct device_panel
 void device_panels_return(struct device_panels *panels, struct device_panel *panel);
 
 struct device_memory *device_panel_memory(const struct device_panel *panel);
+
+/* `len` bytes of RAM that last as long as the panel's contents.  The first call, by the thread that
+ * fills it, allocates them.  NULL: there is no memory. */
+void *device_panel_notes(struct device_panel *panel, size_t len);
 
 /* The owner's panels will not be needed again.  Accepts NULL, and the owner 0. */
 void device_panels_forget(struct device_panels *panels, uint64_t owner);

@@ -57,11 +57,3 @@ double screen_ratio(const struct screen_rounding *roundings, size_t count)
     }
     return fmax(sqrt(sum / fmax(terms, 1)), ratio_min);
 }
-
-double screen_margin(struct screen_rounding rounding, double ratio)
-{
-    const double square = (double)rounding.square, error = (double)rounding.error;
-    const double margin = ((1 + 1 / ratio) * error + ratio * square) / 2;
-
-    return (1 + 0x1p-7) * margin + 0x1p-19 * square + 0x1p-120;
-}

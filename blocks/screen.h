@@ -38,6 +38,12 @@ const struct screen_kernel *screen_kernel_at(size_t idx);
 double screen_ratio(const struct screen_rounding *roundings, size_t count);
 
 /* Both vectors of a product must use the same result of screen_ratio. */
-double screen_margin(struct screen_rounding rounding, double ratio);
+static inline double screen_margin(struct screen_rounding rounding, double ratio)
+{
+    const double square = (double)rounding.square, error = (double)rounding.error;
+    const double margin = ((1 + 1 / ratio) * error + ratio * square) / 2;
+
+    return (1 + 0x1p-7) * margin + 0x1p-19 * square + 0x1p-120;
+}
 
 #endif

@@ -6,7 +6,6 @@
 #include <cluster/util/numbers.h>
 
 #include <math.h>
-#include <string.h>
 
 /* With fewer groups, a row's best pairs share them more often, which lowers its limit. */
 enum { GROUPS_PER_MATCH = 4, GROUPS_PER_MATCH_MIN = 2, GROUPS_MIN = 32 };
@@ -41,23 +40,6 @@ size_t device_screen_len(const struct block *block)
 static size_t side_count(const struct screening *screening)
 {
     return screening->screen.shape.is_symmetric ? 1 : 2;
-}
-
-static void round_side(const struct screening *screening, enum block_side side)
-{
-    const struct search_filter *filter = screening->search->filter;
-    const struct filter_side *own = &filter->sides[side];
-    const size_t row_len = screening->screen.row_len, width = filter->block->k;
-    uint8_t *bytes = (uint8_t *)screening->screen.rows[side];
-
-    filter_round(filter, side, (struct filter_band){0, own->count}, bytes, row_len);
-    for (size_t i = 0; i < own->count; i++) {
-        memset(bytes + i * row_len + width, 0, row_len - width);
-        screening->screen.terms[side][i] =
-            (struct nn_screen_terms){.step = own->steps[i],
-                                     .bias = own->biases[i],
-                                     .low_bias = own->biases[i] - 2 * own->margins[i]};
-    }
 }
 
 /* ---------- first limits ---------- */
@@ -180,9 +162,10 @@ static enum device_screen_status scan_part(struct screening *screening, struct n
     for (size_t done = 0; has_pairs && done < a.count && status == DEVICE_SCREEN_OK;
          done += NN_SCREEN_BAND_MAX) {
         const struct nn_screen_band band = {a.first + done, min(a.count - done, NN_SCREEN_BAND_MAX),
-                                            a.has_limits};
+                                            a.has_limits, false};
 
         status = scan_bands(screening, band, b);
+        b.is_sent = !b.has_limits;
     }
     return status;
 }
@@ -198,9 +181,10 @@ static enum device_screen_status scan(struct screening *screening)
     const size_t a_end = block->symmetric && block->search.top == 0 ? loose_a : block->m;
     const bool b_collects = search->limits[BLOCK_B] != NULL;
     const struct nn_screen_band parts[][2] = {
-        {{0, loose_a, true}, {0, loose_b, b_collects}},
-        {{loose_a, a_end - loose_a, true}, {0, loose_b, false}},
-        {{0, loose_a, false}, {loose_b, block->n - loose_b, b_collects && block->mirrored}}};
+        {{0, loose_a, true, false}, {0, loose_b, b_collects, false}},
+        {{loose_a, a_end - loose_a, true, false}, {0, loose_b, false, false}},
+        {{0, loose_a, false, false},
+         {loose_b, block->n - loose_b, b_collects && block->mirrored, false}}};
     enum device_screen_status status = DEVICE_SCREEN_OK;
 
     for (size_t i = 0; i < sizeof parts / sizeof *parts && status == DEVICE_SCREEN_OK; i++)
@@ -217,14 +201,17 @@ enum device_screen_status device_screen_run(const struct device_search *search)
     if (!lane)
         return status;
     screening.error = nn_screen_open(&screening.screen, lane, shape_of(search->filter->block));
+    search->filter->method = search->method;
+    for (enum block_side side = BLOCK_A; screening.error == 0 && side < side_count(&screening);
+         side++)
+        screening.error =
+            device_rows_provide(search->rows, search->filter, side, &screening.screen);
     if (screening.error == 0) {
-        search->filter->method = search->method;
-        for (enum block_side side = BLOCK_A; side < side_count(&screening); side++)
-            round_side(&screening, side);
         screening.error = nn_screen_send_rows(&screening.screen);
         seed_sides(&screening, false);
         status = scan(&screening);
     }
     matrix_device_return_lane(search->device, lane, screening.error);
+    device_rows_return(search->rows);
     return screening.error < 0 ? DEVICE_SCREEN_FAILED : status;
 }

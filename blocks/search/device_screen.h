@@ -14,8 +14,7 @@
  * many groups of its pairs.  `top` different pairs reach the top-th highest of those.
  */
 
-#include <blocks/search/search_filter.h>
-#include <nn/internal/screening.h>
+#include <blocks/search/device_rows.h>
 
 /* Whether a device can speed up tiles of this shape. */
 bool device_screen_suits(const struct block *block);
@@ -32,6 +31,7 @@ enum device_screen_status {
 
 struct device_search {
     struct matrix_device *device;
+    struct device_rows *rows;
     struct search_filter *filter;
     struct filter_method method;
     /* By side and position; NULL: that side collects no matches.  They are raised here too. */

@@ -30,6 +30,7 @@ struct search {
     struct search_filter filter;
     struct cluster_search clusters;
     struct zero_ties zero_ties;
+    struct device_rows device_rows;
 
     /* With `top`.  The rows of B have candidates only if they are rows of A too. */
     struct candidates candidates[2];
@@ -443,6 +444,7 @@ static bool scan_on_device(struct search *search, struct filter_method method)
 {
     const enum device_screen_status status = device_screen_run(
         &(struct device_search){.device = search->task->device,
+                                .rows = &search->device_rows,
                                 .filter = &search->filter,
                                 .method = method,
                                 .limits = {search->limits[BLOCK_A], search->limits[BLOCK_B]},
@@ -553,7 +555,7 @@ static bool search_many_rows(struct scratch *scratch, const struct block *block,
                              bool may_use_device)
 {
     struct scratch_layout layout = {.memory = scratch_reserve(scratch, scratch_len(block))};
-    struct search search = {.block = block, .task = task};
+    struct search search = {.block = block, .task = task, .device_rows.task = task};
 
     if (!layout.memory || !resize_list(task, FIRST_CAPACITY))
         return false;
@@ -562,6 +564,8 @@ static bool search_many_rows(struct scratch *scratch, const struct block *block,
     search.filter.may_use_device = may_use_device;
     cluster_search_lay_out(&search.clusters, &search.filter, &layout);
     filter_start(&search.filter, operands);
+    if (may_use_device)
+        device_rows_share_frame(&search.device_rows, &search.filter);
     if (search_clusters(&search))
         search_loose_rows(&search, &layout);
     if (search.has_lost_device)

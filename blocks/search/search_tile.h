@@ -10,6 +10,12 @@
 
 struct matrix_device;
 
+/* Names the rows of one side, so that a device can keep them.  Equal names mean equal rows. */
+struct search_panel {
+    uint64_t owner; /* as in device_panels.h; 0: no other tile has them */
+    uint64_t part;
+};
+
 /* The caller fills in the first group, and frees the list even after a failure. */
 struct search_task {
     /* (matches_bounds_count), or NULL.  A row's matches below its bound are left out. */
@@ -20,6 +26,7 @@ struct search_task {
     void *context;
     const _Atomic bool *is_cancelled; /* optional; it is read for each row */
     struct matrix_device *device;     /* optional */
+    struct search_panel panels[2];
 
     struct match_list *list;
     size_t capacity;

@@ -87,14 +87,21 @@ uint64_t operation_cache_key(const struct operation *operation, enum block_side 
     return is_reused ? operation->keys[side] : 0;
 }
 
+/* The rounded rows of a search end with it. */
+static bool keeps_device_panels(const struct operation *operation, enum block_side side)
+{
+    return operation->kept[side] && operation->block.is_ordered;
+}
+
 void operation_name_device_panels(struct operation *operation)
 {
     uint64_t *owners = operation->device_owners;
+    const bool may_use_device = operation->block.is_ordered || operation->block.has_device;
 
-    for (enum block_side side = BLOCK_A; side <= BLOCK_B && operation->block.is_ordered; side++) {
+    for (enum block_side side = BLOCK_A; side <= BLOCK_B && may_use_device; side++) {
         if (side == BLOCK_B && operation->block.symmetric)
             owners[side] = owners[BLOCK_A];
-        else if (operation->kept[side])
+        else if (keeps_device_panels(operation, side))
             owners[side] = device_panels_owner_of_key(operation->keys[side]);
         else if (operation_shares_panels(operation, side))
             owners[side] = device_panels_new_owner();
@@ -104,7 +111,7 @@ void operation_name_device_panels(struct operation *operation)
 void operation_forget_device_panels(const struct operation *operation, struct matrix_device *device)
 {
     for (enum block_side side = BLOCK_A; side <= BLOCK_B; side++)
-        if (!operation->kept[side])
+        if (!keeps_device_panels(operation, side))
             device_panels_forget(matrix_device_panels(device), operation->device_owners[side]);
 }
 

@@ -211,7 +211,7 @@ bool operation_is_square(const struct operation *operation);
 /* The operand's key, or 0 if none of its panels will be used a second time. */
 uint64_t operation_cache_key(const struct operation *operation, enum block_side side);
 
-/* These enclose the tiles of an ordered product, once it has its tiling. */
+/* These enclose the tiles of an ordered product or a search, once it has its tiling. */
 void operation_name_device_panels(struct operation *operation);
 void operation_forget_device_panels(const struct operation *operation,
                                     struct matrix_device *device);

@@ -258,15 +258,14 @@ static bool add_task(struct matrix *matrix, struct queued_tile *tile,
                                  .is_cancelled = &tile->is_cancelled,
                                  .sums = tile->sums,
                                  .result = tile->c};
-    if (slice->block.is_ordered) {
+    if (slice->block.is_ordered)
         task->on_device = &tile->on_device;
-        task->device_owners[BLOCK_A] = slice->operands[BLOCK_A]->device_owner;
-        if (slice->pieces.count == 0)
-            task->device_owners[BLOCK_B] = slice->operands[BLOCK_B]->device_owner;
-    }
-    if (slice->pieces.count == 0)
+    task->device_owners[BLOCK_A] = slice->operands[BLOCK_A]->device_owner;
+    if (slice->pieces.count == 0) {
+        task->device_owners[BLOCK_B] = slice->operands[BLOCK_B]->device_owner;
         task->corpus = panel_corpus_for(&matrix->store, slice->operands[BLOCK_B], &slice->block,
                                         tile->operation);
+    }
     return true;
 }
 

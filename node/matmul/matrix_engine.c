@@ -211,7 +211,7 @@ static bool is_cancelled(const struct matrix_task *task)
     return task->is_cancelled && *task->is_cancelled;
 }
 
-/* A search is exact, so its task has only one part. */
+/* A search is exact, so its task has only one part.  It is also prepared for tile_compute here. */
 static bool search_corpus(struct tile_context *context, const struct matrix_task *task)
 {
     const struct block *block = &task->block;
@@ -223,6 +223,9 @@ static bool search_corpus(struct tile_context *context, const struct matrix_task
     struct search_task *result = task->data.c;
 
     result->is_cancelled = task->is_cancelled;
+    for (enum block_side side = BLOCK_A; side <= BLOCK_B; side++)
+        result->panels[side] =
+            (struct search_panel){task->device_owners[side], block->stored[side]};
     return corpus_search(&context->search, &tile, result);
 }
 

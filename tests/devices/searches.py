@@ -123,6 +123,35 @@ def large_tiles():
         assert place.report["blocks"] == tiles and place.report["blocks_resumed"] > 0, place.report
 
 
+def rows_sent_once():
+    """Beside the rounded rows, each tile sends 16 bytes for a row of either side."""
+    rows, width = 12288, 384
+    faults = {"counts": 1, "instant_after": PROOF_LAUNCHES}
+    with Search() as place:
+        place.save(a=normal(rows, width), few=normal(2, width))
+
+        def uploaded(name):
+            place.output(name, "--within", 0.9, *GPU, env=card(**faults))
+            logs = (place.log, on_a_node(place, name, "--within", 0.9, **faults)[1])
+            return np.array([int(re.search(r"uploaded_bytes=(\d+)", log)[1]) for log in logs])
+
+        opening = uploaded("few.npy")
+        times = (uploaded("a.npy") - opening) / (rows * width)
+        assert place.report["blocks"] >= 15 and (times >= 1).all() and (times < 1.5).all(), (place.report, times)
+
+
+def rows_that_do_not_stay():
+    """The rows exceed the card's memory, or their parts lie so far apart that no centre suits all tiles."""
+    with Search() as place:
+        a = normal(12288, 16)
+        place.save(a=a, apart=a + np.arange(len(a), dtype="f4")[:, None] // 4000 * 30)
+        for name, settings in (("apart.npy", {}), ("a.npy", {"memory_mib": 34})):
+            words = (name, "--metric", "euclidean", "--top", 2)
+            expected = place.output(*words)
+            assert place.output(*words, "--threads", 1, *GPU, env=card(**settings)) == expected
+            assert "instead of" not in place.log, place.log
+
+
 def small_node():
     """A node that was welcomed before the tiles grew must leave if they do not fit, instead of idling."""
     with Search() as place:
@@ -182,6 +211,8 @@ if __name__ == "__main__":
         refusals,
         resumed_without_the_card,
         large_tiles,
+        rows_sent_once,
+        rows_that_do_not_stay,
         small_node,
         automatic,
         cluster,

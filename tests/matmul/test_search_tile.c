@@ -610,6 +610,13 @@ static void force_device(void)
     forced.is_on_device = true;
 }
 
+/* Later searches then use the rows that the first has left on the device. */
+static void name_panels(void)
+{
+    task.panels[BLOCK_A].owner = device_panels_new_owner();
+    task.panels[BLOCK_B].owner = device_panels_new_owner();
+}
+
 static void assert_no_device_warning(void)
 {
     char warning[MATRIX_DEVICE_TEXT_MAX];
@@ -628,7 +635,30 @@ START_TEST(device__equals_a_brute_force)
     block.search.is_checked = _i % 2;
     fill((enum data_kind)(_i / METRICS));
     force_device();
+    name_panels();
     assert_all_modes();
+    assert_no_device_warning();
+}
+END_TEST
+
+/* The rows of B stay.  Those of A change, and then lie so far away that they need a new frame. */
+START_TEST(device__keeps_rows_only_within_their_frame)
+{
+    static const double offsets[] = {0, 0.1, 1000, 1000, 0};
+
+    set_block(_i / METRICS ? MIRRORED : RECTANGLE, (enum search_metric)(_i % METRICS), 150, 140,
+              20);
+    block.f64 = true;
+    block.search.top = 3;
+    fill(PLAIN);
+    force_device();
+    name_panels();
+    for (size_t step = 0; step < sizeof offsets / sizeof *offsets; step++) {
+        for (size_t i = 0; i < block.m * block.k; i++)
+            values[BLOCK_A][i] = offsets[step] + sin((double)(i * i + step));
+        task.panels[BLOCK_A].part = step;
+        assert_exact();
+    }
     assert_no_device_warning();
 }
 END_TEST
@@ -644,6 +674,7 @@ START_TEST(device__leaves_the_clusters_to_the_cpu)
             if (i / block.k % 3 == 0)
                 values[side][i] = values[side][i] * 1e-6 + sin((double)(i % (6 * block.k)));
     force_device();
+    name_panels();
     assert_all_modes();
     assert_no_device_warning();
 }
@@ -782,6 +813,7 @@ static void add_device_cases(Suite *suite)
 
     tcase_add_loop_test(device, device__equals_a_brute_force, 0, METRICS * DATA_KINDS);
     tcase_add_loop_test(device, device__leaves_the_clusters_to_the_cpu, 0, SHAPES);
+    tcase_add_loop_test(device, device__keeps_rows_only_within_their_frame, 0, 2 * METRICS);
     tcase_add_loop_test(device, device__raises_low_bounds_and_halves_its_bands, 0, 2);
     tcase_add_loop_test(device, device__is_chosen_where_it_suits, 0, 3);
     tcase_add_loop_test(faults, device__that_fails_leaves_the_tile_to_the_cpu, 0, 6);

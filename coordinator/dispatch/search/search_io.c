@@ -78,7 +78,12 @@ static bool search_corpus(struct local_search *search)
 /* Returns whether all matches were passed on, which they are not if the check fails. */
 static bool compute(struct local_search *search, bool is_checked)
 {
-    struct search_task task = {.bounds = search->bounds, .flush = pass_on, .context = search};
+    const uint64_t *owners = search->io->operation->device_owners;
+    struct search_task task = {.bounds = search->bounds,
+                               .flush = pass_on,
+                               .context = search,
+                               .panels = {{owners[BLOCK_A], search->tile.first},
+                                          {owners[BLOCK_B], search->tile.first_column}}};
     struct block_data data = search->data;
 
     if (search->error)

@@ -417,7 +417,7 @@ static void *run_request(void *arg)
     if (operation->cancelled)
         operation->error = "the request was cancelled";
     tile_records_close(operation);
-    if (operation->block.is_ordered) {
+    if (operation->block.is_ordered || operation->block.has_device) {
         local_run_begin_task(); /* a forked child must not inherit the lock of the panels */
         operation_forget_device_panels(operation, threads.device);
         local_run_end_task();

@@ -123,9 +123,11 @@ void copy_floats_async(float *to, const float *from, int count, bool is_real)
         die_at("a copy of the wrong size, or too many in flight,", to);
     if (((uintptr_t)to & (len - 1)) || !guarded_contains(block.shared, to, len))
         die_at("a copy that is misaligned or out of bounds", to);
+    const bool is_within = guarded_contains(block.launch->memory, from, len) ||
+                           guarded_contains(block.launch->input_memories[0], from, len) ||
+                           guarded_contains(block.launch->input_memories[1], from, len);
     /* A card needs an aligned source even if it reads nothing. */
-    if (((uintptr_t)from & (len - 1)) ||
-        (is_real && !guarded_contains(block.launch->memory, from, len)))
+    if (((uintptr_t)from & (len - 1)) || (is_real && !is_within))
         die_at("a copy that is misaligned or out of bounds", from);
     if (count == 4)
         memset(to, POISON, 16);

@@ -10,7 +10,7 @@
  *
  * Calls fail as those of a lane do.  This header is not installed.
  */
-#include "lane.h"
+#include "device_product.h"
 
 enum {
     NN_SCREEN_BAND_MAX = 4096, /* rows of the first side in one call */
@@ -35,10 +35,13 @@ struct nn_screen {
     struct nn_screen_shape shape;
     size_t row_len;
 
-    /* The caller fills these in, and may change the terms between calls.  The bytes from `width` to
-     * `row_len` must be zeros. */
+    /* The caller fills these in, and may change the terms between calls.  The bytes from `width`
+     * to `row_len` must be zeros. */
     int8_t *rows[2];                  /* (count, row_len) */
     struct nn_screen_terms *terms[2]; /* (count) */
+
+    /* Optional: the device has that side's rows here.  Only a check then reads `rows`. */
+    struct device_memory *kept_rows[2];
 
     uint32_t *counters;
     void *results;
@@ -55,6 +58,7 @@ int nn_screen_send_rows(const struct nn_screen *screen);
 struct nn_screen_band {
     size_t first, count; /* count > 0 */
     bool has_limits;     /* otherwise the limits of these rows let no pair pass */
+    bool is_sent;        /* an earlier call has had these rows, and their terms are unchanged */
 };
 
 /* Results are valid until the next call. */

@@ -13,6 +13,7 @@ struct terms {
 
 /* A block's way through its span.  The chunks of later tiles arrive while it tests one. */
 struct walk {
+    GLOBAL const float *rows_a, *rows_b;
     uint32_t tile, end;                                  /* of B */
     uint32_t fetched_tile, fetched_chunk, fetched_stage; /* the next to be fetched */
     uint32_t stage;                                      /* of the next chunk to be multiplied */
@@ -24,7 +25,7 @@ INLINE uint32_t next_stage(const struct screen_job job, uint32_t stage)
 }
 
 /* The last row stands in for those beyond it. */
-INLINE void fetch_rows(SHARED float *to, GLOBAL const float *memory, struct screen_side side,
+INLINE void fetch_rows(SHARED float *to, GLOBAL const float *rows, struct screen_side side,
                        uint32_t chunks, uint32_t tile, uint32_t chunk)
 {
     const uint32_t thread = thread_now(), line = thread / ROW_QUADS, quad = thread % ROW_QUADS;
@@ -34,19 +35,18 @@ INLINE void fetch_rows(SHARED float *to, GLOBAL const float *memory, struct scre
         const uint32_t row = least(tile * SCREEN_TILE + i * FETCHED_ROWS + line, side.count - 1);
         const place from = side.rows + (row * chunks + chunk) * SCREEN_CHUNK_FLOATS + quad * 4;
 
-        copy_floats_async(to + i * FETCHED_ROWS * SCREEN_CHUNK_FLOATS, memory + from, 4, true);
+        copy_floats_async(to + i * FETCHED_ROWS * SCREEN_CHUNK_FLOATS, rows + from, 4, true);
     }
 }
 
-INLINE void fetch_next(struct walk *walk, SHARED float *shared, GLOBAL const float *memory,
-                       const struct screen_job job)
+INLINE void fetch_next(struct walk *walk, SHARED float *shared, const struct screen_job job)
 {
     SHARED float *stage = shared + walk->fetched_stage * SCREEN_STAGE_FLOATS;
 
     if (walk->fetched_tile < walk->end) {
-        fetch_rows(stage, memory, job.a, job.chunks, BLOCK_X, walk->fetched_chunk);
-        fetch_rows(stage + SCREEN_STAGE_FLOATS / 2, memory, job.b, job.chunks, walk->fetched_tile,
-                   walk->fetched_chunk);
+        fetch_rows(stage, walk->rows_a, job.a, job.chunks, BLOCK_X, walk->fetched_chunk);
+        fetch_rows(stage + SCREEN_STAGE_FLOATS / 2, walk->rows_b, job.b, job.chunks,
+                   walk->fetched_tile, walk->fetched_chunk);
     }
     COPIES_COMMIT();
     walk->fetched_stage = next_stage(job, walk->fetched_stage);
@@ -57,24 +57,27 @@ INLINE void fetch_next(struct walk *walk, SHARED float *shared, GLOBAL const flo
 }
 
 /* The span BLOCK_Y, as far as it has rows of B before `column_end`. */
-INLINE struct walk start_walk(SHARED float *shared, GLOBAL const float *memory,
-                              const struct screen_job job, uint32_t column_end)
+INLINE struct walk start_walk(SHARED float *shared, GLOBAL const float *rows_a,
+                              GLOBAL const float *rows_b, const struct screen_job job,
+                              uint32_t column_end)
 {
     const uint32_t tiles = (job.b.count + SCREEN_TILE - 1) / SCREEN_TILE;
     const uint32_t first = BLOCK_Y * tiles / job.spans, end = (BLOCK_Y + 1) * tiles / job.spans;
-    struct walk walk = {
-        first, least(end, (column_end + SCREEN_TILE - 1) / SCREEN_TILE), first, 0, 0, 0};
+    struct walk walk = {.rows_a = rows_a,
+                        .rows_b = rows_b,
+                        .tile = first,
+                        .end = least(end, (column_end + SCREEN_TILE - 1) / SCREEN_TILE),
+                        .fetched_tile = first};
 
     ROLLED
     for (uint32_t stage = 0; stage + 1 < job.stages; stage++)
-        fetch_next(&walk, shared, memory, job);
+        fetch_next(&walk, shared, job);
     return walk;
 }
 
 /* The barrier also shows that no thread still reads the stage which is fetched next. */
 INLINE void multiply_tile(int32_t sums[THREAD_ROWS][THREAD_COLUMNS], struct walk *walk,
-                          SHARED float *shared, GLOBAL const float *memory,
-                          const struct screen_job job)
+                          SHARED float *shared, const struct screen_job job)
 {
     EACH_INDEX (i, THREAD_ROWS * THREAD_COLUMNS)
         sums[i / THREAD_COLUMNS][i % THREAD_COLUMNS] = 0;
@@ -84,7 +87,7 @@ INLINE void multiply_tile(int32_t sums[THREAD_ROWS][THREAD_COLUMNS], struct walk
 
         COPIES_WAIT(SCREEN_STAGES - 2);
         BARRIER();
-        fetch_next(walk, shared, memory, job);
+        fetch_next(walk, shared, job);
         wait_for_single_stage(job.stages);
         add_byte_products(sums, stage, stage + SCREEN_STAGE_FLOATS / 2);
         walk->stage = next_stage(job, walk->stage);
@@ -204,18 +207,18 @@ INLINE bool test_tile(int32_t sums[THREAD_ROWS][THREAD_COLUMNS], GLOBAL float *m
     return has_room;
 }
 
-KERNEL(screen_hits, screen_job, SCREEN_THREADS, 2)
+KERNEL_WITH_INPUTS(screen_hits, screen_job, SCREEN_THREADS, 2)
 {
     const uint32_t row_end = job.a.first + (BLOCK_X + 1) * SCREEN_TILE;
     const uint32_t below_diagonal = row_end > job.b.first ? row_end - job.b.first : 0;
-    struct walk walk =
-        start_walk(shared, memory, job, job.is_symmetric ? below_diagonal : job.b.count);
+    struct walk walk = start_walk((SHARED float *)shared, first_input, second_input, job,
+                                  job.is_symmetric ? below_diagonal : job.b.count);
     bool has_room = true;
 
     for (; walk.tile < walk.end; walk.tile++) {
         int32_t sums[THREAD_ROWS][THREAD_COLUMNS];
 
-        multiply_tile(sums, &walk, shared, memory, job);
+        multiply_tile(sums, &walk, (SHARED float *)shared, job);
         if (job.checksums)
             add_checksums(sums, memory, job, corner_of(walk.tile));
         if (has_room)
@@ -242,10 +245,11 @@ INLINE void raise_maxima(float maxima[THREAD_ROWS], int32_t sums[THREAD_ROWS][TH
     }
 }
 
-KERNEL(screen_maxima, screen_job, SCREEN_THREADS, 2)
+KERNEL_WITH_INPUTS(screen_maxima, screen_job, SCREEN_THREADS, 2)
 {
     const uint32_t group = THREAD / WARP % 2 * 4 + THREAD % 4;
-    struct walk walk = start_walk(shared, memory, job, job.b.count);
+    struct walk walk =
+        start_walk((SHARED float *)shared, first_input, second_input, job, job.b.count);
     float maxima[THREAD_ROWS];
 
     EACH_INDEX (i, THREAD_ROWS)
@@ -253,7 +257,7 @@ KERNEL(screen_maxima, screen_job, SCREEN_THREADS, 2)
     for (; walk.tile < walk.end; walk.tile++) {
         int32_t sums[THREAD_ROWS][THREAD_COLUMNS];
 
-        multiply_tile(sums, &walk, shared, memory, job);
+        multiply_tile(sums, &walk, (SHARED float *)shared, job);
         raise_maxima(maxima, sums, memory, job, corner_of(walk.tile));
         if (job.checksums)
             add_checksums(sums, memory, job, corner_of(walk.tile));

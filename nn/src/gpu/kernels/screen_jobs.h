@@ -20,7 +20,7 @@ enum {
 };
 
 struct screen_side {
-    place rows;  /* (count, chunks, SCREEN_CHUNK_FLOATS) */
+    place rows;  /* (count, chunks, SCREEN_CHUNK_FLOATS), in that side's input */
     place terms; /* (count) of struct nn_screen_terms.  A tile more must be readable */
     uint32_t first, count;
     uint32_t has_limits;

@@ -5,7 +5,6 @@
 #include "../../base/sizes.h"
 #include "../kernels/screen_jobs.h"
 #include "lane.h"
-#include "nn/internal/device_product.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -128,23 +127,30 @@ int nn_screen_send_rows(const struct nn_screen *screen)
     int err = NN_OK;
 
     for (size_t side = 0; side < sides && err == 0; side++)
-        err = upload(screen, screen->rows[side], screen->shape.counts[side] * screen->row_len);
+        if (!screen->kept_rows[side])
+            err = upload(screen, screen->rows[side], screen->shape.counts[side] * screen->row_len);
     return err ? err : nn_lane_finish(screen->lane);
+}
+
+static struct device_memory *kept_rows_of(const struct nn_screen *screen, size_t side)
+{
+    return screen->kept_rows[screen->shape.is_symmetric ? 0 : side];
 }
 
 static struct screen_side side_of(const struct nn_screen *screen,
                                   const struct nn_screen_band bands[2], size_t side)
 {
     const struct nn_screen_band band = bands[side];
+    const place start = kept_rows_of(screen, side) ? 0 : place_of(screen, screen->rows[side]);
 
     assert(band.count > 0);
     assert(band.first + band.count <= screen->shape.counts[side]);
-    return (struct screen_side){
-        .rows = place_of(screen, screen->rows[side] + band.first * screen->row_len),
-        .terms = place_of(screen, screen->terms[side] + band.first),
-        .first = (uint32_t)band.first,
-        .count = (uint32_t)band.count,
-        .has_limits = band.has_limits};
+    return (struct screen_side){.rows =
+                                    start + (place)(band.first * screen->row_len / sizeof(float)),
+                                .terms = place_of(screen, screen->terms[side] + band.first),
+                                .first = (uint32_t)band.first,
+                                .count = (uint32_t)band.count,
+                                .has_limits = band.has_limits};
 }
 
 /* The kernel's A is this side. */
@@ -164,8 +170,8 @@ static struct screen_job job_of(const struct nn_screen *screen,
         .checksums = checks ? counters + 1 : 0};
 }
 
-/* It waits for the kernel, and fetches the counters. */
-static int run(const struct nn_screen *screen, const struct nn_screen_band bands[2],
+/* The job's A is the side `first`.  It waits for the kernel, and fetches the counters. */
+static int run(const struct nn_screen *screen, const struct nn_screen_band bands[2], size_t first,
                const char *kernel, const struct screen_job *job)
 {
     struct launch launch = {.grid = {(uint32_t)div_ceil(job->a.count, SCREEN_TILE), job->spans, 1},
@@ -179,9 +185,14 @@ static int run(const struct nn_screen *screen, const struct nn_screen_band bands
     memcpy(launch.job, job, sizeof *job);
     memset(screen->counters, 0, counters_len);
     int err = upload(screen, screen->counters, counters_len);
-    for (size_t side = 0; side < 2 && err == 0; side++)
-        err = upload(screen, screen->terms[side] + bands[side].first,
-                     bands[side].count * sizeof(struct nn_screen_terms));
+    for (size_t side = 0; side < 2 && err == 0; side++) {
+        struct device_memory *kept = kept_rows_of(screen, side);
+
+        launch.inputs[side != first] = kept ? kept : lane->memory;
+        if (!bands[side].is_sent)
+            err = upload(screen, screen->terms[side] + bands[side].first,
+                         bands[side].count * sizeof(struct nn_screen_terms));
+    }
     if (err == 0)
         err = lane->queue->driver->launch(lane->queue, lane->memory, &launch);
     return err ? err : download(screen, screen->counters, counters_len);
@@ -252,7 +263,7 @@ int nn_screen_hits(const struct nn_screen *screen, const struct nn_screen_band b
     job.spans = (uint32_t)div_ceil(job.b.count, HIT_SPAN_TILES * SCREEN_TILE);
     job.is_symmetric = screen->shape.is_symmetric;
     job.capacity = (uint32_t)capacity_of(screen->shape);
-    int err = run(screen, bands, "screen_hits", &job);
+    int err = run(screen, bands, 0, "screen_hits", &job);
     if (err)
         return err;
     const bool has_overflowed = screen->counters[0] > job.capacity;
@@ -277,7 +288,7 @@ int nn_screen_maxima(const struct nn_screen *screen, const struct nn_screen_band
 
     assert(wanted_groups > 0 && wanted_groups <= NN_SCREEN_GROUPS_MAX);
     job.spans = (uint32_t)(wanted_spans < tiles ? wanted_spans : tiles);
-    const int err = run(screen, bands, "screen_maxima", &job);
+    const int err = run(screen, bands, side, "screen_maxima", &job);
     if (err)
         return err;
     *out = (struct nn_screen_maxima){.all = screen->results,

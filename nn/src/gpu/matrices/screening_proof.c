@@ -80,7 +80,7 @@ static bool are_maxima_right(struct nn_screen_maxima maxima, const float highest
 
 static int prove(struct nn_lane *lane)
 {
-    const struct nn_screen_band bands[] = {{0, ROWS, true}, {0, COLUMNS, false}};
+    const struct nn_screen_band bands[] = {{.count = ROWS, .has_limits = true}, {.count = COLUMNS}};
     struct nn_screen screen;
     struct nn_screen_hits hits;
     struct nn_screen_maxima maxima;
