@@ -39,7 +39,7 @@ gradwire_program_test(NAME test_backend_cpu PROGRAM compare_backends ARGS --seed
 gradwire_program_test(NAME test_backend_cpu_more PROGRAM compare_backends
   ARGS --seed ${gate_seeds} --seeds 400 LABELS nn slow long TIMEOUT 120)
 gradwire_program_test(NAME test_backend_cpu_networks PROGRAM compare_backends
-  ARGS --list networks --seeds 5 LABELS nn slow long TIMEOUT 120)
+  ARGS --list networks --seeds 8 LABELS nn slow long TIMEOUT 120)
 
 # A level that the CPU lacks runs as its best.
 if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|amd64|AMD64")
@@ -60,7 +60,7 @@ gradwire_use_stand_in(test_backend_cuda)
 
 # test_backend_cpu_networks shows that the CPU has the reference's bits for these.
 gradwire_program_test(NAME test_backend_cuda_networks PROGRAM compare_backends
-  ARGS --device cuda --oracle cpu --list networks --seeds 5 LABELS nn slow long TIMEOUT 120)
+  ARGS --device cuda --oracle cpu --list networks --seeds 8 LABELS nn slow long TIMEOUT 120)
 gradwire_use_stand_in(test_backend_cuda_networks ONLY)
 
 # OpenCL promises 32 KiB of local memory, of which the driver leaves a little to the device.

@@ -37,12 +37,27 @@ static const struct entry {
     /* Wide layers, and many classes. */
     {16, 40,
      "'input':[300],'layers':[{'dense':2048},'layer_norm','relu',{'dropout':0.1},{'dense':1000}]"},
+    /* Two that nearly fill the largest tiles, which a card with one multiprocessor then chooses. */
+    {32, 125,
+     "'input':[3,4,5],'layers':[{'conv':61,'kernel':2,'stride':2},'relu',{'dense':125},'tanh',"
+     "{'dense':121},'relu',{'dense':3}]"},
+    {16, 29, "'input':[5,4,2],'layers':[{'conv':61,'kernel':2,'stride':2},'relu',{'dense':3}]"},
 };
+
+/* It follows the others.  A bias would hide the tiny values. */
+static const struct entry for_tiny_inputs = {
+    8, 20,
+    "'input':[3,6,6],'layers':[{'conv':5,'kernel':2,'bias':false},'relu',{'max_pool':2},"
+    "{'dense':17,'bias':false},'relu',{'dense':3,'bias':false}]"};
+
+enum { ENTRIES = sizeof entries / sizeof *entries };
 
 struct network network_open(uint64_t idx)
 {
-    const struct entry *entry = &entries[idx % (sizeof entries / sizeof *entries)];
-    struct network network = {.leaf = entry->leaf, .batch = entry->batch};
+    const size_t place = idx % (ENTRIES + 1);
+    const struct entry *entry = place < ENTRIES ? &entries[place] : &for_tiny_inputs;
+    struct network network = {
+        .leaf = entry->leaf, .batch = entry->batch, .has_tiny_inputs = place == ENTRIES};
     struct nn_error error;
     char json[2048];
 

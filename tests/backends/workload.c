@@ -316,7 +316,8 @@ static void draw_steps(struct workload *w, struct random *random)
 
 /* ---------- the whole ---------- */
 
-static void open_network(struct workload *w, uint64_t seed)
+/* Returns whether its inputs are to be tiny. */
+static bool open_network(struct workload *w, uint64_t seed)
 {
     const struct network network = network_open(seed);
 
@@ -324,15 +325,27 @@ static void open_network(struct workload *w, uint64_t seed)
     w->config.leaf = network.leaf;
     w->config.batch_max = network.batch;
     w->step_count = 2;
+    return network.has_tiny_inputs;
+}
+
+static void shrink_inputs(struct workload *w)
+{
+    const float factor = 0x1p-117f; /* still a normal number after a division by 255 */
+
+    w->config.normalize =
+        (struct nn_normalize){w->config.normalize.scale * (double)factor, 0.0, 1.0};
+    for (size_t i = 0; i < w->sample_count * nn_model_inputs(w->model); i++)
+        w->samples[i] *= factor;
 }
 
 void workload_open(struct workload *out, const struct workload_options *options)
 {
     struct random random = {options->seed * LISTS + options->list};
+    bool has_tiny_inputs = false;
 
     *out = (struct workload){.model = NULL};
     if (options->list == LIST_NETWORKS) {
-        open_network(out, options->seed);
+        has_tiny_inputs = open_network(out, options->seed);
     } else {
         draw_model(out, &random, options);
         draw_sizes(out, &random, options->list);
@@ -340,6 +353,8 @@ void workload_open(struct workload *out, const struct workload_options *options)
     draw_weights(out, &random);
     draw_test_sizes(out, &random);
     draw_data(out, &random);
+    if (has_tiny_inputs)
+        shrink_inputs(out);
     draw_steps(out, &random);
     out->fault = (enum fault)(options->seed % FAULTS);
     out->config.model = out->model;
