@@ -35,6 +35,7 @@ set(NN_HAS_PTX ${has_ptx} CACHE INTERNAL "Whether this build has kernels for NVI
 message(STATUS "Kernels for NVIDIA's cards: ${NN_HAS_PTX}")
 
 # A clang that finds a CUDA toolkit would write that version of PTX, which older drivers refuse.
+# A new clang would turn the choice of an activation into hundreds of indirect branches.
 function(nn_compile_ptx source output)
   set(subnormals preserve-sign)
   if(source MATCHES "/ieee_[^/]*$")
@@ -44,7 +45,7 @@ function(nn_compile_ptx source output)
     COMMAND ${CMAKE_C_COMPILER_LAUNCHER} ${NN_CLANG} -std=c17 -O3 -ffreestanding
       --target=nvptx64-nvidia-cuda -march=sm_80 -Xclang -target-feature -Xclang +ptx70
       -Xclang -fconvergent-functions -Xclang -fdenormal-fp-math-f32=${subnormals}
-      -ffp-contract=off -fno-math-errno -fno-strict-aliasing
+      -ffp-contract=off -fno-math-errno -fno-strict-aliasing -fno-jump-tables
       -mllvm -pragma-unroll-threshold=1000000 -Werror=implicit-function-declaration
       --cuda-path=/dev/null -MD -MQ ${output} -MF ${output}.d -S ${source} -o ${output}
     DEPENDS ${source}
