@@ -60,6 +60,7 @@ SELECTIONS = {
     "versions": Selection(("pytorch|versions", FORKED), excluded=("compat",)),
     "ciphers": Selection(("ciphers",)),
     "portability": Selection(("portability",)),
+    "ptx": Selection(("ptx",)),
     "musl": Selection(("program|musl",), excluded=("slow|serial",)),
     "gpu": Selection(("gpu",)),
     "quick": Selection(("unit|quick",)),

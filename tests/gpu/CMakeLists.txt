@@ -20,6 +20,7 @@
 #   STAND_IN_SEED=0                 of the orders of launches, blocks and threads; read once
 #   STAND_IN_EAGER=1                queued work runs at once, instead of when the host waits
 #   STAND_IN_COUNTS=1               the process prints its launches, copies, waits and time at exit
+#   STAND_IN_COUNTS_FILE=PATH       it writes them to this file at each wait; read once
 #   STAND_IN_PTX=1                  an interpreter executes the embedded PTX, instead of the C source
 #   STAND_IN_PROFILE=1              the process prints the runs of each kernel at exit, and with
 #                                   STAND_IN_PTX the instructions of its warps, by kind
@@ -40,22 +41,22 @@ set(nn_source ${PROJECT_SOURCE_DIR}/nn/src)
 file(GLOB kernel_sources CONFIGURE_DEPENDS ${nn_source}/gpu/kernels/*.c)
 list(APPEND kernel_sources kernels/test_kernels.c)
 file(GLOB interpreter_sources CONFIGURE_DEPENDS stand_in/ptx/*.c)
+list(APPEND interpreter_sources stand_in/base.c stand_in/guarded.c stand_in/order.c)
 
 # It has its own checks and no sanitizer, so that its fibers work and any program can load it.
-add_library(stand_in SHARED stand_in/base.c stand_in/driver.c stand_in/fiber.c stand_in/graph.c
-  stand_in/guarded.c stand_in/launch.c stand_in/meter.c stand_in/order.c ${interpreter_sources}
-  ${nn_source}/base/thread.c ${kernel_sources})
+add_library(stand_in SHARED stand_in/driver.c stand_in/fiber.c stand_in/graph.c stand_in/launch.c
+  stand_in/meter.c ${nn_source}/base/thread.c ${kernel_sources})
 target_include_directories(stand_in PRIVATE stand_in ${PROJECT_SOURCE_DIR} ${PROJECT_SOURCE_DIR}/nn/include)
 get_target_property(warnings gradwire_options INTERFACE_COMPILE_OPTIONS)
 list(FILTER warnings EXCLUDE REGEX "sanitize")
 target_compile_options(stand_in PRIVATE ${warnings} -Wno-cast-align -O2 -ffp-contract=off
   -fno-math-errno -fno-strict-aliasing)
-target_link_libraries(stand_in PRIVATE Threads::Threads m)
+target_link_libraries(stand_in PRIVATE ptx_interpreter Threads::Threads m)
 set_target_properties(stand_in PROPERTIES OUTPUT_NAME cuda SUFFIX .so.1 C_VISIBILITY_PRESET hidden
   LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/stand-in)
 
 set(kernel_options -g0 -fsanitize=alignment -fno-sanitize-recover=alignment)
-set(interpreter_options -O3 -Wno-missing-field-initializers)
+set(interpreter_options -O3 -ffp-contract=off -fno-math-errno -Wno-missing-field-initializers)
 if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64" AND NOT CMAKE_CROSSCOMPILING)
   file(STRINGS /proc/cpuinfo fma_flags REGEX "^flags.* fma " LIMIT_COUNT 1)
   if(fma_flags)
@@ -66,7 +67,10 @@ if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64" AND NOT CMAKE_CROSSCOMPILING)
   endif()
 endif()
 set_source_files_properties(${kernel_sources} PROPERTIES COMPILE_OPTIONS "${kernel_options}")
-set_source_files_properties(${interpreter_sources} PROPERTIES COMPILE_OPTIONS "${interpreter_options}")
+
+add_library(ptx_interpreter STATIC EXCLUDE_FROM_ALL ${interpreter_sources})
+target_compile_options(ptx_interpreter PRIVATE ${warnings} ${interpreter_options})
+set_target_properties(ptx_interpreter PROPERTIES POSITION_INDEPENDENT_CODE ON C_VISIBILITY_PRESET hidden)
 
 function(gradwire_use_stand_in)
   cmake_parse_arguments(PARSE_ARGV 0 T "ONLY" "" "")
@@ -111,9 +115,31 @@ endif()
 gradwire_test(NAME test_stand_in SOURCES test_stand_in.c LIBS test_drivers)
 gradwire_use_stand_in(test_stand_in ONLY)
 
+gradwire_test(NAME test_interpreter SOURCES test_interpreter.c LIBS ptx_interpreter)
+
+# The label ptx marks the tests that depend on clang's output.  tools/test-ptx runs them with another clang.
+if(NN_HAS_PTX)
+  gradwire_program_test(NAME test_driver_interpreted PROGRAM test_driver ENVIRONMENT STAND_IN_PTX=1 LABELS ptx)
+  gradwire_use_stand_in(test_driver_interpreted ONLY)
+  foreach(case search product mutants every_kernel subnormals)
+    gradwire_script_test(NAME gpu_ptx_${case} TIMEOUT 600 LABELS e2e ptx
+      COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/interpreted.py ${case})
+    gradwire_use_stand_in(gpu_ptx_${case} ONLY)
+  endforeach()
+  gradwire_label("slow;long" gpu_ptx_every_kernel gpu_ptx_subnormals)
+  set_property(TEST gpu_ptx_every_kernel gpu_ptx_subnormals PROPERTY REQUIRED_FILES
+    $<TARGET_FILE:compare_backends> $<TARGET_FILE:test_ordered_product>)
+endif()
+
+add_executable(instant_coordinator instant_coordinator.c ${PROJECT_SOURCE_DIR}/coordinator/cmd/main.c)
+target_compile_definitions(instant_coordinator PRIVATE _GNU_SOURCE GRADWIRE_VERSION="${PROJECT_VERSION}")
+target_link_libraries(instant_coordinator PRIVATE coordinator_cmd gradwire_options ${CMAKE_DL_LIBS})
+target_link_options(instant_coordinator PRIVATE LINKER:--wrap=nn_executor_prove,--wrap=nn_executor_train)
+set_target_properties(instant_coordinator PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
+
 find_program(PTXAS ptxas PATHS /usr/local/cuda/bin)
 if(PTXAS AND NN_HAS_PTX)
-  gradwire_test(NAME test_ptx SOURCES test_ptx.c LIBS nn ARGS ${PTXAS} LABELS long TIMEOUT 120)
+  gradwire_test(NAME test_ptx SOURCES test_ptx.c LIBS nn ARGS ${PTXAS} LABELS long ptx TIMEOUT 120)
 endif()
 
 find_path(CUDA_HEADERS cudaTypedefs.h PATHS /usr/local/cuda/include)

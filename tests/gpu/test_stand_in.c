@@ -134,6 +134,31 @@ START_TEST(stand_in__aborts_and_explains)
 }
 END_TEST
 
+/* ---------- a card that takes no time ---------- */
+
+START_TEST(stand_in__counts_and_gives_zeros_after_its_real_launches)
+{
+    const struct launch launch = rig_launch("test_add", plain_job);
+    char path[] = "/tmp/stand-in-counts-XXXXXX", line[256] = "", expected[128];
+    FILE *counts = fdopen(mkstemp(path), "r");
+
+    ck_assert_ptr_nonnull(counts);
+    ck_assert_int_eq(setenv("STAND_IN_COUNTS_FILE", path, 1), 0);
+    set_number("STAND_IN_INSTANT_AFTER", 1);
+    open_rig();
+    unlink(path);
+    ck_assert_int_eq(rig_run(&rig, &launch, 1), 0);
+    ck_assert_uint_eq(rig_wrong_sums(&rig, RIG_BLOCKS, 0.25f), 0);
+    ck_assert_int_eq(rig_run(&rig, &launch, 1), 0);
+    ck_assert_float_eq(rig.floats[RIG_OUTPUT], 0);
+    snprintf(expected, sizeof expected, "launches=2 copies=4 copied_bytes=%zu ",
+             4 * sizeof(float) * RIG_FLOATS);
+    ck_assert_ptr_nonnull(fgets(line, sizeof line, counts));
+    ck_assert_msg(strstr(line, expected) && strstr(line, " waits="), "%s", line);
+    fclose(counts);
+}
+END_TEST
+
 /* ---------- injected faults ---------- */
 
 static const struct refusal {
@@ -239,6 +264,7 @@ int main(void)
     tcase_add_test(tests, stand_in__catches_a_missing_edge);
     tcase_add_loop_test(tests, stand_in__copies_poison_when_it_is_waited_for_unless_eager, 0, 2);
     tcase_add_loop_test(tests, stand_in__aborts_and_explains, 0, fatal_count);
+    tcase_add_test(tests, stand_in__counts_and_gives_zeros_after_its_real_launches);
     tcase_add_loop_test(tests, cuda__says_why_a_card_cannot_be_used, 0, refusal_count);
     tcase_add_loop_test(tests, cuda__survives_a_fault_at_any_call, 0, 2);
     tcase_add_test(tests, cuda__loses_one_card_and_keeps_the_other);

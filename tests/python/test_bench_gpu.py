@@ -64,6 +64,13 @@ class StandIn(Case):
         _, rows = self.bench(0, "--trial", "--device", "gpu", "200x3", "search-pairs", "product-cached")
         self.assertRegex(rows[0]["Note"], r"^hash (\w{16}) on gpu, \1 on cpu$")
 
+    def test_the_hosts_costs_are_counted(self):
+        cases = "quickstart", "product-4000", "product-cached", "product-files", "search-200k", "search-pairs"
+        _, rows = self.bench(0, "--trial", "--host", *cases)
+        self.assertEqual(tuple(dict.fromkeys(row["Case"] for row in rows)), cases)
+        [product] = (row for row in rows if row["Case"] == "product-4000")
+        self.assertEqual((product["Uploaded"], product["Downloaded"]), (f"{2 * 96 * 96 * 4:,}", f"{96 * 96 * 4:,}"))
+
     def test_a_lost_card_fails_only_the_cases_that_use_it(self):
         cases = "200x3", "product-4000", "elastic"
         _, rows = self.bench(1, "--trial", "--device", "gpu", *cases, STAND_IN_LOST_AFTER_LAUNCHES="2")

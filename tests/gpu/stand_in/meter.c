@@ -8,17 +8,21 @@
 
 #include "base.h"
 
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <time.h>
 #include <unistd.h>
 
-enum { NEVER = -1 };
+enum { NEVER = -1, COUNTS_LEN_MAX = 256 };
 
 static struct {
     pid_t process;      /* 0 until the driver starts */
     long real_launches; /* before the cards take no time, or NEVER */
     _Atomic bool is_instant;
+    int file; /* that gets the counts at each wait, or -1 */
     uint64_t launches, copies, uploaded_len, downloaded_len, waits;
     uint64_t card_ns, paused_at_ns;
 } meter;
@@ -39,7 +43,7 @@ void stand_in_take_no_time(bool takes_no_time)
 
 const char *stand_in_counts(void)
 {
-    static char text[256];
+    static char text[COUNTS_LEN_MAX - 1];
 
     snprintf(text, sizeof text,
              "launches=%" PRIu64 " copies=%" PRIu64 " copied_bytes=%" PRIu64
@@ -61,6 +65,11 @@ void meter_start(void)
 {
     if (meter.process != 0)
         return;
+    const char *path = getenv("STAND_IN_COUNTS_FILE");
+
+    meter.file = path ? open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600) : -1;
+    if (path && meter.file < 0)
+        die("cannot create %s", path);
     meter.process = getpid();
     meter.real_launches = setting("INSTANT_AFTER", NEVER);
     if (meter.real_launches == 0)
@@ -81,9 +90,19 @@ void meter_count_copy(size_t len, bool is_download)
     *(is_download ? &meter.downloaded_len : &meter.uploaded_len) += len;
 }
 
+/* The counts only grow, so each line covers the one before it. */
 void meter_count_wait(void)
 {
     meter.waits++;
+    if (meter.file < 0)
+        return;
+    meter_pause();
+    char line[COUNTS_LEN_MAX] = "";
+
+    snprintf(line, sizeof line, "%s\n", stand_in_counts());
+    if (pwrite(meter.file, line, strlen(line), 0) < 0)
+        die("cannot write to STAND_IN_COUNTS_FILE");
+    meter_resume();
 }
 
 bool meter_takes_no_time(void)

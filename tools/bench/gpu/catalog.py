@@ -34,3 +34,7 @@ _DEFAULT = {
 }
 CASES = _DEFAULT | {"finetune-8b": Case("finetune_race.race", ("Llama 3.1 8B",), 300)}
 DEFAULT_CASES = tuple(_DEFAULT)
+
+# The others reach a card only through PyTorch.
+_WITH_OUR_DRIVER = ("training_races.", "product_races.", "search_races.")
+HOST_CASES = tuple(name for name, case in CASES.items() if case.function.startswith(_WITH_OUR_DRIVER))

@@ -22,7 +22,7 @@ numpy.save(out, (a @ b).cpu().numpy())
 """
 
 
-def _matrices(race: Race, order: int, count: int) -> list[Array]:
+def matrices(race: Race, order: int, count: int) -> list[Array]:
     order = _TRIAL_ORDER if race.is_trial else order
     return [np.random.default_rng(seed).random((order, order), np.float32) - np.float32(0.5) for seed in range(count)]
 
@@ -39,7 +39,7 @@ def _seconds(race: Race, side: str, multiply: Callable[[], Array], expected_last
 
 
 def arrays(race: Race, order: int) -> None:
-    a, b = _matrices(race, order, 2)
+    a, b = matrices(race, order, 2)
     device, expected = race.torch_device, a[-1] @ b
     pins = device == "cuda"
 
@@ -58,7 +58,7 @@ def arrays(race: Race, order: int) -> None:
 
 
 def cached(race: Race, order: int) -> None:
-    [matrix] = _matrices(race, order, 1)
+    [matrix] = matrices(race, order, 1)
     resident = torch.from_numpy(matrix).to(race.torch_device)
 
     def with_pytorch(vectors: Array) -> Array:
@@ -74,7 +74,7 @@ def cached(race: Race, order: int) -> None:
 
 
 def files(race: Race, order: int) -> None:
-    a, b = _matrices(race, order, 2)
+    a, b = matrices(race, order, 2)
     left, right, first, own, peer = (race.directory / f"{name}.npy" for name in ("a", "b", "first", "own", "peer"))
     np.save(left, a)
     np.save(right, b)

@@ -31,8 +31,8 @@ class Race(NamedTuple):
 
     @property
     def torch_device(self) -> str:
-        """In a trial on the stand-in for the driver, only Gradwire has a card."""
-        return "cpu" if self.is_trial and (self.device == "cpu" or not torch.cuda.is_available()) else "cuda"
+        """On the stand-in for the driver, only Gradwire has a card."""
+        return "cuda" if self.device == "gpu" and torch.cuda.is_available() else "cpu"
 
     def now(self) -> float:
         """Returns the time at which the card has finished PyTorch's work."""

@@ -16,14 +16,14 @@ from racing import Race
 from torch import Tensor
 
 Array = NDArray[Any]
-_COLUMNS, _TOP, _THRESHOLD = 384, 10, 0.9
+_COLUMNS, TOP, THRESHOLD = 384, 10, 0.9
 _TRIAL_ROWS = 1280
 _CHUNKS, _CHUNK_ROWS_MAX = 5, 2048
 _GROUP, _KEPT = 64, 16  # of the tuned search. Every corpus has whole groups.
 _TIE = 1e-12  # Exact scores that are closer count as equal.
 
 
-def _embeddings(race: Race, rows: int) -> Array:
+def embeddings(race: Race, rows: int) -> Array:
     """Returns clusters of about 25 rows around 300 topics, with a decaying spectrum. One row in 50 is a near copy."""
     rows = _TRIAL_ROWS if race.is_trial else rows
     torch.manual_seed(1)
@@ -56,7 +56,7 @@ def _scores(corpus: _Corpus, chunk: slice) -> Tensor:
 
 
 def _plain_top(corpus: _Corpus, chunk: slice) -> Tensor:
-    return _scores(corpus, chunk).topk(_TOP).indices
+    return _scores(corpus, chunk).topk(TOP).indices
 
 
 def _tuned_top(corpus: _Corpus, chunk: slice) -> Tensor:
@@ -67,12 +67,12 @@ def _tuned_top(corpus: _Corpus, chunk: slice) -> Tensor:
     places = in_groups.topk(_KEPT, sorted=False).indices
     candidates = groups.gather(1, places // _GROUP) * _GROUP + places % _GROUP
     exact = (corpus.unit[candidates] * corpus.unit[chunk, None]).sum(2)
-    return candidates.gather(1, exact.topk(_TOP).indices)
+    return candidates.gather(1, exact.topk(TOP).indices)
 
 
 def _later_pairs(corpus: _Corpus, chunk: slice) -> Tensor:
     """Computes one triangle."""
-    pairs = (corpus.narrow[chunk] @ corpus.narrow[chunk.start :].T >= _THRESHOLD).nonzero() + chunk.start
+    pairs = (corpus.narrow[chunk] @ corpus.narrow[chunk.start :].T >= THRESHOLD).nonzero() + chunk.start
     return pairs[pairs[:, 0] < pairs[:, 1]]
 
 
@@ -115,9 +115,9 @@ def _count_wrong_rows(x: Array, rows: Array, own: Array, found: Array) -> int:
 
 
 def top(race: Race, rows: int, float16_target: float, float32_target: float | None) -> None:
-    x = _embeddings(race, rows)
-    own = gradwire.nearest(x, top=_TOP, device=race.device).indices
-    own_s = race.seconds(lambda: gradwire.nearest(x, top=_TOP, device=race.device))
+    x = embeddings(race, rows)
+    own = gradwire.nearest(x, top=TOP, device=race.device).indices
+    own_s = race.seconds(lambda: gradwire.nearest(x, top=TOP, device=race.device))
     for peer, search, dtype, target in (
         ("PyTorch, tuned float16", _tuned_top, torch.float16, float16_target),
         ("PyTorch, float16", _plain_top, torch.float16, None),
@@ -129,15 +129,15 @@ def top(race: Race, rows: int, float16_target: float, float32_target: float | No
 
 
 def pairs(race: Race, rows: int) -> None:
-    x = _embeddings(race, rows)
-    own = gradwire.nearest(x, within=_THRESHOLD, device=race.device).tocoo()
-    own_s = race.seconds(lambda: gradwire.nearest(x, within=_THRESHOLD, device=race.device))
+    x = embeddings(race, rows)
+    own = gradwire.nearest(x, within=THRESHOLD, device=race.device).tocoo()
+    own_s = race.seconds(lambda: gradwire.nearest(x, within=THRESHOLD, device=race.device))
     peer_s, searched, found = _run_peer(race, x, _later_pairs, torch.float16)
     is_compared = np.isin(own.row, searched) & (own.row < own.col)
     expected = set(zip(own.row[is_compared].tolist(), own.col[is_compared].tolist(), strict=True))
     disputed = expected ^ set(map(tuple, found.tolist()))
     for pair in disputed:
-        if (_exact_scores(x, np.array(pair[:1]), np.array(pair[1:]))[0] >= _THRESHOLD) != (pair in expected):
+        if (_exact_scores(x, np.array(pair[:1]), np.array(pair[1:]))[0] >= THRESHOLD) != (pair in expected):
             sys.exit(f"Gradwire is wrong about the pair {pair}")
     note = f"the peer has {len(disputed):,} wrong or missing among {len(expected):,} pairs"
     race.report(own_s, "PyTorch, float16", peer_s, 2, note)

@@ -47,11 +47,12 @@ def _model(race: Race, name: str, example: Record) -> Record:
     return example | {"input": _TRIAL_PHOTO} if name == "resnet18" and race.is_trial else example
 
 
-def _config(race: Race, name: str, batch: int, epochs: int) -> Record:
+def write_config(race: Race, name: str, batch: int, epochs: int | None = None) -> Record:
     """Writes the samples. The rate is constant, because a CUDA graph fixes the peer's."""
     network = _NETWORKS[name]
     example = workloads.example(network.example)
     model = _model(race, name, example["model"])
+    epochs = epochs or network.epochs
     batch, steps, epochs = (_TRIAL_BATCH, _TRIAL_STEPS, 1) if race.is_trial else (batch, network.epoch_steps, epochs)
     files = {part: str(race.directory / f"{part}.npy") for part in ("images", "labels")}
     random = np.random.default_rng(1)
@@ -63,6 +64,10 @@ def _config(race: Race, name: str, batch: int, epochs: int) -> Record:
         "data": {"train": files, "normalize": {"scale": 1 / 255, "mean": 0.5, "deviation": 0.29}},
         "train": example["train"] | {"epochs": epochs, "batch": batch, "optimizer": optimizer},
     }
+
+
+def write_quickstart(race: Race) -> Record:
+    return write_config(race, "mlp", 256, epochs=4)
 
 
 def _train(race: Race, config: Record, device: str, name: str) -> tuple[Path, float]:
@@ -87,7 +92,7 @@ def _compare_hashes(race: Race, config: Record) -> str:
 
 
 def steps(race: Race, name: str, batch: int, target: float) -> None:
-    config = _config(race, name, batch, _NETWORKS[name].epochs)
+    config = write_config(race, name, batch)
     note = _compare_hashes(race, config)
     run, _ = _train(race, config, race.device, "timed")
     warmup = json.loads((run / "summary.json").read_text())["steps"] // 4
@@ -103,7 +108,7 @@ def steps(race: Race, name: str, batch: int, target: float) -> None:
 
 def command(race: Race) -> None:
     """The quickstart's four epochs, from the command to the saved model."""
-    config = _config(race, "mlp", 256, epochs=4)
+    config = write_quickstart(race)
     note = _compare_hashes(race, config)  # This also fills the driver's cache.
     _, own_s = _train(race, config, race.device, "timed")
     script, files = training_peer.__file__, race.directory
