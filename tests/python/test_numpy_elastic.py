@@ -92,6 +92,24 @@ class Alone(Case):
                     self.assertEqual(np.asarray(found).dtype, dtype)
                     np.testing.assert_allclose(found, array, atol=1e-5)
 
+    def test_large_gradients_are_added_in_the_order_of_the_tree(self):
+        rows = np.random.default_rng(0).standard_normal((14, 300, 250), np.float32)
+        weights, totals = [np.zeros((300, 250), np.float32), np.zeros((250, 300), np.float32)], {}
+
+        def update(gradient, step):
+            totals[step] = gradient
+            for array, change in zip(weights, gradient, strict=True):
+                array -= change
+
+        with Elastic(weights, update, **QUIET) as run:
+            for x in run.batches(rows, batch=7, micro_batch=1, shuffle=False):
+                run.step(None, [x[0], x[0].T], count=1)
+        for step, batch in enumerate(np.split(rows, 2)):
+            a, b, c, d, e, f, g = batch * np.float32(1 / 7)
+            expected = ((a + b) + (c + d)) + ((e + f) + g)
+            np.testing.assert_allclose(totals[step][0], expected, rtol=2e-7)  # It is divided by the counts' sum.
+            np.testing.assert_array_equal(totals[step][1], totals[step][0].T)
+
     def test_a_running_normalizer_is_not_taken_for_accumulation(self):
         weights, normalizer = [np.zeros(X.shape[1])], 100.0
 

@@ -5,6 +5,7 @@ DESIGN: every gradient is rounded to float32 before anything else happens to it,
 The sum then has the same bits whichever members compute its terms.
 """
 
+from collections.abc import Sequence
 from typing import Any
 
 import numpy as np
@@ -15,12 +16,22 @@ from ._layout import Layout, floats_at
 from ._tree import Array
 
 _NO_COUNT = np.zeros((), np.float32)
+_BLOCK_FLOATS = 1 << 16  # A scaled block stays in the cache until it has been added.
+
+
+def _add_along(term: Array, sums: Sequence[Array]) -> None:
+    """Adds the sums to the term in their order, and leaves the result in the last of them."""
+    for each in sums[:-1]:
+        term += each
+    np.add(sums[-1], term, out=sums[-1])
 
 
 class Gradients:
     def __init__(self, layout: Layout) -> None:
         self._layout = layout
         self._stack: list[list[Array]] = []  # Each sum has an array for each slot, and then the count.
+        self._spare: list[list[Array]] = []  # Sums that have been added. Fresh pages cost more than the arithmetic.
+        self._block = np.empty(_BLOCK_FLOATS, np.float32)
 
     def arrays_of(self, gradient: Any) -> list[Array]:
         """Returns one for each slot. They may be the script's own."""
@@ -45,13 +56,30 @@ class Gradients:
             self._stack = [[*arrays, _NO_COUNT]]
             return
         if factor == 0:  # The mean of nothing is NaN.
-            terms = [np.zeros_like(array) for array in arrays]
-        else:
-            terms = [np.multiply(array, np.float32(factor), out=np.empty_like(array)) for array in arrays]
-        self._stack[task.depth :] = [[*terms, np.array(count, np.float32)]]
-        for _ in range(task.adds):
-            for term, total in zip(self._stack.pop(), self._stack[-1], strict=True):
-                total += term
+            arrays = [np.zeros_like(array) for array in arrays]
+        del self._stack[task.depth :]
+        scale = np.float32(factor)
+        if not task.adds:
+            *terms, _ = self._spare.pop() if self._spare else [*map(np.empty_like, arrays), _NO_COUNT]
+            for array, term in zip(arrays, terms, strict=True):
+                np.multiply(array, scale, out=term)
+            self._stack.append([*terms, np.array(count, np.float32)])
+            return
+        *sums, counts = zip(*self._stack[: -task.adds - 1 : -1], strict=True)
+        for array, its_sums in zip(arrays, sums, strict=True):
+            self._add_scaled(array, scale, its_sums)
+        _add_along(np.array(count, np.float32), counts)
+        self._spare += [self._stack.pop() for _ in range(task.adds - 1)]
+
+    def _add_scaled(self, array: Array, scale: np.float32, sums: Sequence[Array]) -> None:
+        if array.size <= _BLOCK_FLOATS or not all(each.flags.c_contiguous for each in (array, *sums)):
+            _add_along(np.asarray(array * scale), sums)
+            return
+        values, *flat_sums = (each.reshape(-1) for each in (array, *sums))
+        for first in range(0, array.size, _BLOCK_FLOATS):
+            block = slice(first, first + _BLOCK_FLOATS)
+            term = np.multiply(values[block], scale, out=self._block[: len(values[block])])
+            _add_along(term, [each[block] for each in flat_sums])
 
     def write_range(self, task: Task) -> None:
         self._layout.write_range(self._stack[task.part], task.first, floats_at(task.vector, task.floats))
