@@ -637,6 +637,25 @@ class Endings(Case):
             self.assert_same(found, expected[epoch])
         self.assert_same(weights, result)
 
+    def test_a_member_that_takes_over_between_loops_keeps_what_it_does_there(self):
+        address = self.coordinator(2, use_all=False)
+
+        def member(delay_s, *, leaves):
+            net, ends = InPlace(), np.zeros(1)
+            with Elastic(net.model, net.update, state=[net.state, ends], join=address, **QUIET) as run:
+                for epoch in run.epochs(3):
+                    for x, y in run.batches((X, Y), batch=BATCH, epochs=1 if epoch else 20):
+                        time.sleep(0 if epoch else delay_s)
+                        run.step(*backpropagate(net.weights, x, y))
+                    if leaves:
+                        signal.raise_signal(signal.SIGTERM)
+                    ends += 1
+            return ends[0]
+
+        fast, slow = Child(self, member, 0.005, leaves=True), Child(self, member, 0.15, leaves=False)
+        self.assertEqual((fast.exit_code(), slow.result()), (4, 3))
+        self.assertIn("on standby", slow.log())
+
 
 class Libraries(Case):
     def test_partial_fit_on_tables_and_sparse_matrices(self):

@@ -93,23 +93,32 @@ static int open_in(const char *directory, size_t len)
     return -1;
 }
 
+/* Closes the file if it fails. */
+static struct block *wrap_file(size_t len, int file)
+{
+    struct block *block = file >= 0 && len < len_max ? wrap(len, NULL, file) : NULL;
+
+    if (file >= 0 && !block)
+        close(file);
+    return block;
+}
+
 struct block *block_new_file(size_t len, const char *directory)
+{
+    struct block *block = directory ? block_new_disk_file(len, directory) : NULL;
+
+    return block ? block : wrap_file(len, memfd_create("gradwire", MFD_CLOEXEC));
+}
+
+struct block *block_new_disk_file(size_t len, const char *directory)
 {
     /* /tmp comes last, because it is often in memory. */
     const char *const directories[] = {directory, "/var/tmp", "/tmp"};
     int file = -1;
 
-    if (len >= len_max)
-        return NULL;
-    for (size_t i = 0; directory && file < 0 && i < sizeof directories / sizeof *directories; i++)
+    for (size_t i = 0; file < 0 && i < sizeof directories / sizeof *directories; i++)
         file = open_in(directories[i], len);
-    if (file < 0)
-        file = memfd_create("gradwire", MFD_CLOEXEC);
-    struct block *block = file >= 0 ? wrap(len, NULL, file) : NULL;
-
-    if (file >= 0 && !block)
-        close(file);
-    return block;
+    return wrap_file(len, file);
 }
 
 struct block *block_hold(struct block *block)

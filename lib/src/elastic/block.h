@@ -25,6 +25,9 @@ struct block {
 struct block *block_new(size_t len);
 struct block *block_new_file(size_t len, const char *directory);
 
+/* The same, but never in memory. */
+struct block *block_new_disk_file(size_t len, const char *directory);
+
 struct block *block_hold(struct block *block);
 void block_release(struct block *block); /* may be NULL */
 

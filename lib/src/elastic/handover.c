@@ -48,10 +48,12 @@ bool handover_needs_pass_end(const struct trainer *t)
 enum trainer_result handover_save_pass_end(struct trainer *t, struct gradwire_task *task)
 {
     const struct update_log *log = &t->participant->log;
+    const size_t len = log->usual_snapshot_len;
 
     t->snapshot = (struct snapshot){
         .history = {.position = t->applied, .samples = t->progress.samples}, .origin = t->origin};
-    t->saved = update_log_new_file(log, log->usual_snapshot_len);
+    t->saved = update_log_prefers_file(log, len) ? block_new_disk_file(len, log->directory)
+                                                 : block_new_file(len, NULL);
     t->pass_end = t->saved ? PASS_END_SAVING : PASS_END_NONE;
     return t->saved ? give_save(t, task) : TRAINER_WORK;
 }
@@ -215,6 +217,10 @@ bool handover_release(struct trainer *t)
             donor_on_pass_end(&p->donor, t->saved, t->applied, t->pass);
         t->pass_end = PASS_END_NONE;
     } else if (t->saved && update_log_continues(&p->log, t->snapshot.history)) {
+        /* Such a caller saves the state from the end of its pass.  As a second state, it would undo
+         * what the receiver has done after that pass. */
+        if ((t->goal == GOAL_LEAVE || t->goal == GOAL_STOP) && !t->progress.is_open)
+            pass_ends_drop(&p->donor.ends, t->progress.passes - 1);
         donor_on_snapshot(&p->donor, t->saved, t->applied, t->progress.passes);
         p->has_news = true;
     }

@@ -36,6 +36,13 @@ void pass_ends_retain(struct pass_ends *ends, const struct elastic_passes *passe
     }
 }
 
+void pass_ends_drop(struct pass_ends *ends, uint32_t pass)
+{
+    for (uint32_t i = ends->count; i-- > 0;)
+        if (ends->list[i].pass == pass)
+            drop(ends, i);
+}
+
 void pass_ends_truncate(struct pass_ends *ends, uint64_t position)
 {
     while (ends->count > 0 && ends->list[ends->count - 1].position > position)

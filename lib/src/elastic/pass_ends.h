@@ -36,6 +36,8 @@ void pass_ends_add(struct pass_ends *ends, struct pass_end end);
 void pass_ends_retain(struct pass_ends *ends, const struct elastic_passes *passes,
                       bool keeps_others);
 
+void pass_ends_drop(struct pass_ends *ends, uint32_t pass);
+
 /* Drops those after this position, as when the run has gone back to it. */
 void pass_ends_truncate(struct pass_ends *ends, uint64_t position);
 

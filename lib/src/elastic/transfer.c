@@ -61,14 +61,27 @@ static bool has_followers(const struct donor *donor)
     return false;
 }
 
+/* The coordinator may not know yet how far such a member has come. */
+static bool leaves_follower_out(const struct donor *donor, const struct elastic_view *view)
+{
+    for (const struct outgoing *out = donor->list; out < donor->list + donor->count; out++) {
+        uint32_t rank = 0;
+
+        while (rank < view->size && view->members[rank].peer.id != out->id)
+            rank++;
+        if (out->until == UINT64_MAX && rank == view->size)
+            return true;
+    }
+    return false;
+}
+
 void donor_set_view(struct donor *donor, const struct elastic_view *view)
 {
     struct donor next = {.ends = donor->ends, .wanted_ends = donor->wanted_ends};
 
-    /* The coordinator does not know yet how far the followers of the last view have come. */
     if (view) {
         next.wanted_ends = view->wanted_ends;
-        pass_ends_retain(&next.ends, &view->wanted_ends, has_followers(donor));
+        pass_ends_retain(&next.ends, &view->wanted_ends, leaves_follower_out(donor, view));
     }
     for (uint32_t rank = 0; view && rank < view->count; rank++) {
         const struct view_member *listed = &view->members[rank];

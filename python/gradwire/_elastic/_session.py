@@ -413,14 +413,14 @@ class BaseSession(abc.ABC, Generic[_Held]):
             self.loops.behind, self.earlier_steps, self._is_torn = self._resumed, state["step"], False
         return reference
 
-    def _is_at_loop_end(self) -> bool:
-        """Whether the script's loop has had its last step. A state from there is not checked."""
-        return bool(self.status().passes > self.loops.next_pass)
+    def is_saving_loop_end(self) -> bool:
+        """Whether the task is a SAVE directly after the loop's last step. A state from there is not checked."""
+        return bool(self.member.task.kind == Kind.SAVE and self.status().passes > self.loops.next_pass)
 
     def _capture_reference(self) -> StateDict:
         """For a SAVE task."""
         reference = self.references.at(self.weights_position())
-        self.references.owes_attachment |= self.references.is_used and not (reference or self._is_at_loop_end())
+        self.references.owes_attachment |= self.references.is_used and not (reference or self.is_saving_loop_end())
         return {_REFERENCE: reference.to_text()} if reference else {}
 
     def _receive_reference(self, state: StateDict) -> None:
@@ -443,7 +443,7 @@ class BaseSession(abc.ABC, Generic[_Held]):
             expected = references.expected_at(self.weights_position())
             return bool(expected and expected.samples != self.member.samples())
         if kind == Kind.SAVE:  # Within a step, its first micro-batch has given the result.
-            is_needless = self.has_computed or self.loops.behind or self._is_at_loop_end()
+            is_needless = self.has_computed or self.loops.behind or self.is_saving_loop_end()
             return not (is_needless or references.at(self.weights_position()))
         return kind == Kind.ATTACHMENT and not references.is_checked
 

@@ -101,7 +101,7 @@ class Session(BaseSession[Held]):
         if not (changes.is_used and self.is_open):
             return {}
         if self._follows_changes():
-            changes.observe(self.status().steps, is_main=False)
+            changes.observe(self.status().steps, is_main=self.is_main() and self.is_saving_loop_end())
         self._read_bulletin()
         return {**changes.capture_record(), **changes.capture_posted()}
 
