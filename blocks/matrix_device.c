@@ -2,6 +2,7 @@
 #include <blocks/matrix_device.h>
 
 #include <blocks/device_panels.h>
+#include <cluster/proto/ops/op.h>
 #include <cluster/runtime/background.h>
 #include <cluster/util/text.h>
 #include <nn/internal/device_product.h>
@@ -9,6 +10,7 @@
 
 #include <stdatomic.h>
 #include <stdlib.h>
+#include <string.h>
 
 enum { IDLE_LANES_MAX = 256 };
 
@@ -17,23 +19,42 @@ static const uint64_t long_job_cost = UINT64_C(1) << 41;
 
 enum state { STATE_CLOSED, STATE_OPEN, STATE_FAILED };
 
+enum work { WORK_PRODUCTS, WORK_SEARCHES, WORKS };
+
+struct proof {
+    int status;
+    struct nn_error error;
+    atomic_bool has_warned;
+};
+
 struct matrix_device {
     struct device_choice choice;
-    _Atomic enum state state;
     _Atomic uint64_t noted_cost;
-    _Atomic bool has_opener, has_warning, has_name;
+    _Atomic bool has_opener;
     pthread_t opener;
-    char name[MATRIX_DEVICE_TEXT_MAX / 4]; /* constant once has_name is set */
-    struct device_panels *panels;          /* likewise */
+
+    /* Itself, or the device that had opened the same card before.  Only a holder's rest counts. */
+    struct matrix_device *_Atomic holder;
+    struct matrix_device *next_holder;
+    uint32_t references;
+
+    _Atomic enum state state;
+    _Atomic bool has_warning, has_been_open;
+    struct chosen_device chosen; /* constant once has_been_open is set, as are the next three */
+    struct device_panels *panels;
+    struct proof proofs[WORKS];
+    uint64_t spared_len;
 
     pthread_mutex_t lock; /* for the rest, and for changes of the state */
-    struct chosen_device chosen;
-    uint64_t spared_len;
     struct nn_lane *idle_lanes[IDLE_LANES_MAX];
     uint32_t idle_count;
-    bool has_been_full;
-    char failure[MATRIX_DEVICE_TEXT_MAX]; /* starts with the device's name */
+    bool has_left_tiles;
+    struct nn_error failure; /* starts with the device's name */
 };
+
+/* For the list and the references.  It is held while a card is proved. */
+static pthread_mutex_t holders_lock = PTHREAD_MUTEX_INITIALIZER;
+static struct matrix_device *holders;
 
 int matrix_device_new(struct matrix_device **out, struct device_choice choice)
 {
@@ -44,18 +65,24 @@ int matrix_device_new(struct matrix_device **out, struct device_choice choice)
         if (!device)
             return NN_ENOMEM;
         device->choice = choice;
+        device->holder = device;
+        device->references = 1;
         pthread_mutex_init(&device->lock, NULL);
     }
     *out = device;
     return 0;
 }
 
-void matrix_device_free(struct matrix_device *device)
+static void drop(struct matrix_device *device)
 {
-    if (!device)
+    struct matrix_device **place = &holders;
+
+    if (--device->references > 0)
         return;
-    if (device->has_opener)
-        pthread_join(device->opener, NULL);
+    while (*place && *place != device)
+        place = &(*place)->next_holder;
+    if (*place)
+        *place = device->next_holder;
     while (device->idle_count > 0)
         nn_lane_free(device->idle_lanes[--device->idle_count]);
     device_panels_free(device->panels);
@@ -64,24 +91,51 @@ void matrix_device_free(struct matrix_device *device)
     free(device);
 }
 
-/* ---------- opening ---------- */
-
-/* Compares the device with the CPU on small tiles, which also loads its kernels. */
-static int prove(struct matrix_device *device, struct nn_error *error)
+void matrix_device_free(struct matrix_device *device)
 {
-    const struct nn_lane_config config = {.is_first = true, .spared_len = device->spared_len};
-    struct nn_lane *lane = NULL;
-    int err = nn_lane_open(&lane, device->chosen.device, config, error);
-
-    if (err == 0)
-        err = nn_lane_prove_products(lane, error);
-    if (err == 0)
-        err = nn_screen_prove(lane, error);
-    nn_lane_free(lane);
-    return err;
+    if (!device)
+        return;
+    if (device->has_opener)
+        pthread_join(device->opener, NULL);
+    pthread_mutex_lock(&holders_lock);
+    if (device->holder != device)
+        drop(device->holder);
+    drop(device);
+    pthread_mutex_unlock(&holders_lock);
 }
 
-/* The panels leave a quarter of the process's share to the lanes. */
+/* ---------- opening ---------- */
+
+/* Compares the device with the CPU on small tiles.  A failure ends only the lane of its proof. */
+static int prove_works(struct matrix_device *device, struct nn_error *error)
+{
+    static int (*const prove[WORKS])(struct nn_lane *, struct nn_error *) = {
+        [WORK_PRODUCTS] = nn_lane_prove_products, [WORK_SEARCHES] = nn_screen_prove};
+    const struct nn_lane_config config = {.spared_len = device->spared_len};
+    const struct proof *last = NULL;
+    bool has_passed = false;
+
+    for (enum work work = 0; work < WORKS; work++) {
+        struct proof *proof = &device->proofs[work];
+        struct nn_lane *lane = NULL;
+        const int err = nn_lane_open(&lane, device->chosen.device, config, error);
+
+        if (err < 0)
+            return err;
+        proof->status = prove[work](lane, &proof->error);
+        nn_lane_free(lane);
+        has_passed |= proof->status == 0;
+        last = proof;
+        if (proof->status == NN_ENOMEM)
+            break;
+    }
+    if (has_passed && last->status != NN_ENOMEM)
+        return 0;
+    *error = last->error;
+    return last->status;
+}
+
+/* The panels leave a quarter of the process's budget to the lanes. */
 static int open_panels(struct matrix_device *device, struct nn_error *error)
 {
     const struct nn_lane_config config = {.spared_len = device->spared_len / 4 * 5};
@@ -92,27 +146,40 @@ static int open_panels(struct matrix_device *device, struct nn_error *error)
     return err < 0 ? err : device_panels_open(&device->panels, lane);
 }
 
+static int take_card(void *user, const struct chosen_device *chosen, struct nn_error *error)
+{
+    struct matrix_device *device = user, *holder = holders;
+
+    while (holder && strcmp(holder->chosen.label, chosen->label) != 0)
+        holder = holder->next_holder;
+    if (holder) {
+        holder->references++;
+        device->holder = holder;
+        return 0;
+    }
+    device->spared_len = nn_device_report(chosen->device).spared_len;
+    const int err = prove_works(device, error);
+
+    return err < 0 ? err : open_panels(device, error);
+}
+
 static int open_proven(struct matrix_device *device)
 {
-    struct nn_error error;
-    int err = chosen_device_open(&device->chosen, device->choice, &error);
+    int err = chosen_device_open(&device->chosen, device->choice, &device->failure);
 
     if (err < 0)
-        text_format(device->failure, sizeof device->failure, "%s", error.text);
-    while (err == 0) {
-        const struct nn_device_report report = nn_device_report(device->chosen.device);
-
-        text_format(device->name, sizeof device->name, "%s (%s)", device->chosen.label,
-                    report.name);
-        device->spared_len = report.free_len / 2;
-        err = prove(device, &error);
-        if (err == 0)
-            err = open_panels(device, &error);
-        if (err == 0)
-            break;
-        text_format(device->failure, sizeof device->failure, "%s: %s", device->name, error.text);
-        err = chosen_device_replace(&device->chosen, err);
+        return err;
+    pthread_mutex_lock(&holders_lock);
+    err = chosen_device_prove(&device->chosen, take_card, device, NULL, &device->failure);
+    if (device->holder != device) {
+        chosen_device_close(&device->chosen);
+    } else if (err == 0) {
+        device->next_holder = holders;
+        holders = device;
+        device->has_been_open = true;
+        device->state = STATE_OPEN;
     }
+    pthread_mutex_unlock(&holders_lock);
     return err;
 }
 
@@ -122,17 +189,12 @@ static void *open_once(void *arg)
     struct matrix_device *device = arg;
 
     pthread_mutex_lock(&device->lock);
-    if (device->state == STATE_CLOSED) {
-        const int err = open_proven(device);
-        const bool is_left_over = err == NN_EINVAL; /* other nodes have all cards */
+    const int err = device->holder->state == STATE_CLOSED ? open_proven(device) : 0;
+    const enum device_verdict verdict = device_verdict(device->choice, err, false);
 
-        device->has_name = err == 0;
-        if (err == 0) {
-            device->state = STATE_OPEN;
-        } else if (!device_choice_is_named(device->choice) || is_left_over) {
-            device->has_warning = err != NN_EMISSING;
-            device->state = STATE_FAILED;
-        }
+    if (err < 0 && verdict != DEVICE_REFUSED) {
+        device->has_warning = verdict == DEVICE_REPLACED;
+        device->state = STATE_FAILED;
     }
     pthread_mutex_unlock(&device->lock);
     return NULL;
@@ -140,17 +202,44 @@ static void *open_once(void *arg)
 
 bool matrix_device_require(struct matrix_device *device, struct nn_error *error)
 {
-    if (!matrix_device_is_named(device) || device->state == STATE_OPEN)
+    if (!matrix_device_is_named(device) || matrix_device_is_open(device))
         return true;
     open_once(device);
+    device = device->holder;
     pthread_mutex_lock(&device->lock);
-    const bool is_left_over = device->state == STATE_FAILED && !device->has_name;
-    const bool may_go_on = device->state == STATE_OPEN || is_left_over;
+    const bool is_replaced = device->state == STATE_FAILED && !device->has_been_open;
+    const bool may_go_on = device->state == STATE_OPEN || is_replaced;
 
-    *error = (struct nn_error){.key = ""};
-    text_format(error->text, sizeof error->text, "cannot use %s" DEVICE_REMEDY, device->failure);
+    *error = device->failure;
     pthread_mutex_unlock(&device->lock);
+    device_refusal(error);
     return may_go_on;
+}
+
+/* The lock is held. */
+static void warn(struct matrix_device *device, const char *extent, const char *why)
+{
+    text_format(device->failure.text, sizeof device->failure.text, "%s%s: %s", device->chosen.name,
+                extent, why);
+    device->has_warning = true;
+}
+
+/* Work that the device has not proved gives one warning, when it first comes. */
+static bool does(struct matrix_device *device, enum work work)
+{
+    if (!matrix_device_is_open(device))
+        return false;
+    device = device->holder;
+    struct proof *proof = &device->proofs[work];
+
+    if (proof->status < 0 && !atomic_exchange(&proof->has_warned, true)) {
+        pthread_mutex_lock(&device->lock);
+        if (device->state == STATE_OPEN)
+            warn(device, work == WORK_PRODUCTS ? " for products" : " for searches",
+                 proof->error.text);
+        pthread_mutex_unlock(&device->lock);
+    }
+    return proof->status == 0;
 }
 
 bool matrix_device_takes(struct matrix_device *device, const struct block *whole)
@@ -162,7 +251,7 @@ bool matrix_device_takes(struct matrix_device *device, const struct block *whole
             return false;
         open_once(device);
     }
-    return device->state == STATE_OPEN;
+    return does(device, shape_op_of(whole)->is_screened ? WORK_SEARCHES : WORK_PRODUCTS);
 }
 
 bool matrix_device_repays_start(const struct block *whole)
@@ -185,7 +274,7 @@ bool matrix_device_would_take(const struct matrix_device *device, const struct b
 /* A node has only a share of the job. */
 void matrix_device_note_tile(struct matrix_device *device, const struct block *tile)
 {
-    if (!device || device->state != STATE_CLOSED || !block_has_factors(tile))
+    if (!device || device->holder->state != STATE_CLOSED || !block_has_factors(tile))
         return;
     const uint64_t cost = (uint64_t)block_cost(tile), wanted = long_job_cost / 8;
     const uint64_t before = atomic_fetch_add(&device->noted_cost, cost);
@@ -201,42 +290,45 @@ bool matrix_device_is_named(const struct matrix_device *device)
 
 bool matrix_device_is_open(const struct matrix_device *device)
 {
-    return device && device->state == STATE_OPEN;
+    return device && device->holder->state == STATE_OPEN;
+}
+
+bool matrix_device_searches(struct matrix_device *device)
+{
+    return does(device, WORK_SEARCHES);
 }
 
 bool matrix_device_has_been_open(const struct matrix_device *device)
 {
-    return device && device->has_name;
+    return device && device->holder->has_been_open;
 }
 
 const char *matrix_device_name(const struct matrix_device *device)
 {
-    return matrix_device_has_been_open(device) ? device->name : "cpu";
+    return matrix_device_has_been_open(device) ? device->holder->chosen.name : "cpu";
 }
 
 /* ---------- lanes; the lock is held for a failure ---------- */
 
-/* A device that is full stays open, since other tiles may fit. */
+/* A device that is full, or too small for a kernel, stays open, since other tiles may fit. */
 static void on_failure(struct matrix_device *device, int status, const char *why)
 {
-    if (device->state != STATE_OPEN || (status == NN_ENOMEM && device->has_been_full))
+    const bool is_final = status != NN_ENOMEM && status != NN_EINVAL;
+
+    if (device->state != STATE_OPEN || (!is_final && device->has_left_tiles))
         return;
-    text_format(device->failure, sizeof device->failure, "%s%s: %s", device->name,
-                status == NN_ENOMEM ? " for some tiles" : "", why);
-    device->has_warning = true;
-    if (status == NN_ENOMEM)
-        device->has_been_full = true;
-    else
+    warn(device, is_final ? "" : " for some tiles", why);
+    if (is_final)
         device->state = STATE_FAILED;
+    else
+        device->has_left_tiles = true;
 }
 
-struct nn_lane *matrix_device_take_lane(struct matrix_device *device)
+static struct nn_lane *take_lane(struct matrix_device *device)
 {
     struct nn_lane *lane = NULL;
     struct nn_error error;
 
-    if (!matrix_device_is_open(device))
-        return NULL;
     pthread_mutex_lock(&device->lock);
     if (device->idle_count > 0) {
         lane = device->idle_lanes[--device->idle_count];
@@ -251,8 +343,19 @@ struct nn_lane *matrix_device_take_lane(struct matrix_device *device)
     return lane;
 }
 
+struct nn_lane *matrix_device_take_lane(struct matrix_device *device)
+{
+    return does(device, WORK_PRODUCTS) ? take_lane(device->holder) : NULL;
+}
+
+struct nn_lane *matrix_device_take_search_lane(struct matrix_device *device)
+{
+    return does(device, WORK_SEARCHES) ? take_lane(device->holder) : NULL;
+}
+
 void matrix_device_return_lane(struct matrix_device *device, struct nn_lane *lane, int status)
 {
+    device = device->holder;
     pthread_mutex_lock(&device->lock);
     if (status < 0)
         on_failure(device, status, nn_lane_error(lane)->text);
@@ -267,6 +370,7 @@ void matrix_device_return_lane(struct matrix_device *device, struct nn_lane *lan
 
 void matrix_device_fail(struct matrix_device *device, int status, const char *why)
 {
+    device = device->holder;
     pthread_mutex_lock(&device->lock);
     on_failure(device, status, why);
     pthread_mutex_unlock(&device->lock);
@@ -274,15 +378,16 @@ void matrix_device_fail(struct matrix_device *device, int status, const char *wh
 
 struct device_panels *matrix_device_panels(const struct matrix_device *device)
 {
-    return matrix_device_has_been_open(device) ? device->panels : NULL;
+    return matrix_device_has_been_open(device) ? device->holder->panels : NULL;
 }
 
 bool matrix_device_take_warning(struct matrix_device *device, char out[MATRIX_DEVICE_TEXT_MAX])
 {
-    if (!device || !atomic_exchange(&device->has_warning, false))
+    if (!device || !atomic_exchange(&device->holder->has_warning, false))
         return false;
+    device = device->holder;
     pthread_mutex_lock(&device->lock);
-    text_format(out, MATRIX_DEVICE_TEXT_MAX, "computing on the CPU instead of %s", device->failure);
+    device_warning(out, "computing", NULL, device->failure.text);
     pthread_mutex_unlock(&device->lock);
     return true;
 }

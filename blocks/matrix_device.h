@@ -10,6 +10,9 @@
  * either way, so the CPU computes it if there is no lane: because the device is not open yet, is
  * full, or has failed.  A failure is final, and gives one warning.
  *
+ * Products and searches have separate proofs, and the device is open if it passes one of them.  All
+ * choices of a process that lead to the same card share its lanes, its panels and its failure.
+ *
  * NULL stands for the CPU in all calls.
  */
 
@@ -17,7 +20,7 @@
 #include <nn/internal/lane.h>
 #include <train/device_choice.h>
 
-enum { MATRIX_DEVICE_TEXT_MAX = 512 };
+enum { MATRIX_DEVICE_TEXT_MAX = DEVICE_WARNING_MAX };
 
 struct device_panels;
 struct matrix_device;
@@ -53,11 +56,15 @@ bool matrix_device_is_named(const struct matrix_device *device);
 bool matrix_device_is_open(const struct matrix_device *device);
 bool matrix_device_has_been_open(const struct matrix_device *device);
 
+/* Whether it is open, and has passed the proof of searches. */
+bool matrix_device_searches(struct matrix_device *device);
+
 /* "gpu:0 (NAME)" once it has been open, and otherwise "cpu". */
 const char *matrix_device_name(const struct matrix_device *device);
 
-/* NULL: there is none. */
+/* For a product, and for a search.  NULL: there is none. */
 struct nn_lane *matrix_device_take_lane(struct matrix_device *device);
+struct nn_lane *matrix_device_take_search_lane(struct matrix_device *device);
 
 /* `status` is that of the lane's last call. */
 void matrix_device_return_lane(struct matrix_device *device, struct nn_lane *lane, int status);

@@ -73,7 +73,7 @@ nn_sources(nn blas gemm.c library_copy.c multiply.c ordered.c product.c weighted
 
 # OpenBLAS and the drivers of devices are loaded at run time.
 set(NN_ENGINE_LIBRARIES PkgConfig::JANSSON PkgConfig::XXHASH ${CMAKE_DL_LIBS} m)
-target_link_libraries(nn PRIVATE ${NN_ENGINE_LIBRARIES})
+target_link_libraries(nn PRIVATE ${NN_ENGINE_LIBRARIES} pthread) # which no public call needs
 
 include(cmake/loops.cmake)
 include(cmake/gpu.cmake)

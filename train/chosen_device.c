@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /*
- * Finds and opens the device of a choice.
+ * Finds, opens, proves and gives up the device of a choice.
  *
  * DESIGN: each card has places for its users, and a process claims the lowest place that is free on
  * any card.  A claim is a read lock on one byte of the kernel's handle of the IPC namespace, as in
@@ -34,14 +34,11 @@ static enum nn_device_kind kind_of(struct device_choice choice)
     return choice.kind == DEVICE_OPENCL ? NN_DEVICE_OPENCL : NN_DEVICE_CUDA;
 }
 
-/* Starts the message with the device's name. */
-static int fail(struct device_choice choice, int err, struct nn_error *error)
+static int name_error(const char *name, int err, struct nn_error *error)
 {
     const struct nn_error cause = *error;
-    char name[DEVICE_CHOICE_TEXT_MAX];
 
-    text_format(error->text, sizeof error->text, "%s: %s",
-                choice.kind == DEVICE_AUTO ? "gpu" : device_choice_text(choice, name), cause.text);
+    text_format(error->text, sizeof error->text, "%s: %s", name, cause.text);
     return err;
 }
 
@@ -114,7 +111,11 @@ static int open_card(struct chosen_device *out, struct device_choice choice, uin
     const int err = nn_device_acquire(&out->device, kind_of(choice), card, error);
 
     device_choice_text(exact, out->label);
-    return err < 0 ? fail(exact, err, error) : 0;
+    if (err < 0)
+        return name_error(out->label, err, error);
+    text_format(out->name, sizeof out->name, "%s (%s)", out->label,
+                nn_device_report(out->device).name);
+    return 0;
 }
 
 static bool has_card_for_each_node(struct cards cards)
@@ -168,10 +169,13 @@ static int open_least_used(struct chosen_device *out, struct cards cards, struct
 static int open_choice(struct chosen_device *chosen, struct nn_error *error)
 {
     struct cards cards;
+    char name[DEVICE_CHOICE_TEXT_MAX] = "gpu";
     int err = find_cards(&cards, chosen->choice, error);
 
+    if (chosen->choice.kind != DEVICE_AUTO)
+        device_choice_text(chosen->choice, name);
     if (err < 0)
-        return fail(chosen->choice, err, error);
+        return name_error(name, err, error);
     chosen->claim_fd =
         chosen->choice.kind == DEVICE_OPENCL ? -1 : open("/proc/self/ns/ipc", O_RDONLY | O_CLOEXEC);
     err = open_least_used(chosen, cards, error);
@@ -191,20 +195,7 @@ int chosen_device_open(struct chosen_device *out, struct device_choice choice,
     return err;
 }
 
-int chosen_device_replace(struct chosen_device *chosen, int err)
-{
-    struct nn_error ignored;
-
-    chosen_device_close(chosen);
-    if (err == NN_EINVAL) /* the model needs the CPU */
-        return err;
-    chosen->has_failed[chosen->card] = true;
-    const int status = open_choice(chosen, &ignored);
-
-    return status == 0 || status == NN_EINVAL ? status : err;
-}
-
-void chosen_device_close(struct chosen_device *chosen)
+static void release(struct chosen_device *chosen)
 {
     if (!chosen->device)
         return;
@@ -212,4 +203,68 @@ void chosen_device_close(struct chosen_device *chosen)
     if (chosen->claim_fd >= 0)
         close(chosen->claim_fd);
     chosen->device = NULL;
+}
+
+int chosen_device_prove(struct chosen_device *chosen, device_proof *prove, void *user,
+                        const atomic_bool *cancelled, struct nn_error *error)
+{
+    for (;;) {
+        const int err = prove(user, chosen, error);
+        struct nn_error ignored;
+
+        if (err == 0)
+            return 0;
+        name_error(chosen->name, err, error);
+        chosen_device_give_up(chosen);
+        if (err == NN_EINVAL || (cancelled && *cancelled))
+            return err;
+        chosen->has_failed[chosen->card] = true;
+        const int status = open_choice(chosen, &ignored);
+
+        if (status < 0)
+            return status == NN_EINVAL ? status : err;
+    }
+}
+
+void chosen_device_close(struct chosen_device *chosen)
+{
+    if (chosen->device)
+        nn_device_keep_context(chosen->device);
+    release(chosen);
+}
+
+void chosen_device_give_up(struct chosen_device *chosen)
+{
+    if (chosen->device)
+        nn_idle_give_up_all(chosen->device);
+    release(chosen);
+}
+
+/* ---------- when the CPU takes over ---------- */
+
+void device_warning(char out[DEVICE_WARNING_MAX], const char *activity, const char *name,
+                    const char *cause)
+{
+    text_format(out, DEVICE_WARNING_MAX, "%s on the CPU instead of %s%s%s", activity,
+                name ? name : "", name ? ": " : "", cause);
+}
+
+enum device_verdict device_verdict(struct device_choice choice, int err, bool may_fall_back)
+{
+    if (!device_choice_is_named(choice))
+        return err == NN_EMISSING ? DEVICE_ABSENT : DEVICE_REPLACED;
+    return err == NN_EINVAL || may_fall_back ? DEVICE_REPLACED : DEVICE_REFUSED;
+}
+
+void device_refusal(struct nn_error *error)
+{
+    const struct nn_error cause = *error;
+
+    error->key[0] = '\0';
+    text_format(error->text, sizeof error->text, "cannot use %s" DEVICE_REMEDY, cause.text);
+}
+
+bool device_choice_is_forked(struct device_choice choice)
+{
+    return nn_device_is_forked(kind_of(choice));
 }

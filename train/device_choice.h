@@ -2,9 +2,16 @@
 #ifndef TRAIN_DEVICE_CHOICE_H
 #define TRAIN_DEVICE_CHOICE_H
 
-/* The value of --device, and the device that it selects on this machine. */
+/*
+ * The value of --device, and the device that it selects on this machine.  Training, predictions and
+ * matrices all open, prove and give up their device here.  Each decides only when to open it, what
+ * its proof is, and which work it gets.
+ */
 
 #include <nn/nn.h>
+#include <train/device_report.h>
+
+#include <stdatomic.h>
 
 enum device_kind { DEVICE_CPU, DEVICE_AUTO, DEVICE_GPU, DEVICE_OPENCL };
 
@@ -45,6 +52,7 @@ int device_choice_check(struct device_choice choice, struct nn_error *error);
 struct chosen_device {
     struct nn_device *device;           /* of nn/internal/device.h */
     char label[DEVICE_CHOICE_TEXT_MAX]; /* gpu:N or opencl */
+    char name[DEVICE_NAME_MAX];         /* the label and the card's own name; it outlasts closing */
     int claim_fd; /* shows other processes that the card is in use; -1: none */
     struct device_choice choice;
     uint32_t card;
@@ -58,9 +66,43 @@ struct chosen_device {
 int chosen_device_open(struct chosen_device *out, struct device_choice choice,
                        struct nn_error *error);
 
-/* Closes a device on which the model has failed with `err`, and opens a different card of the
- * choice.  If none is left, it returns `err` or NN_EINVAL as above. */
-int chosen_device_replace(struct chosen_device *chosen, int err);
+/* Prepares a user's work on the device, and compares it with the CPU.  If it fails, it leaves
+ * nothing there, and its message is meant to follow the device's name. */
+typedef int device_proof(void *user, const struct chosen_device *chosen, struct nn_error *error);
+
+/* Goes on to the other cards of the choice until one passes, or until `cancelled` is set, which may
+ * be NULL.  If none does, `chosen` is closed.  NN_EINVAL: the work or this node needs the CPU. */
+int chosen_device_prove(struct chosen_device *chosen, device_proof *prove, void *user,
+                        const atomic_bool *cancelled, struct nn_error *error);
+
+/* The process keeps the card's context and kernels for its next user. */
 void chosen_device_close(struct chosen_device *chosen);
+
+/* Closes a device that has failed or is too slow, with all idle models on its card. */
+void chosen_device_give_up(struct chosen_device *chosen);
+
+/* ---------- when the CPU takes over ---------- */
+
+enum { DEVICE_WARNING_MAX = 512 };
+
+/* `activity` is "computing" or "predicting".  `name` may be NULL if `cause` begins with it. */
+void device_warning(char out[DEVICE_WARNING_MAX], const char *activity, const char *name,
+                    const char *cause);
+
+enum device_verdict {
+    DEVICE_ABSENT,   /* `auto` has found none, and the CPU works without a message */
+    DEVICE_REPLACED, /* the CPU works, with a warning */
+    DEVICE_REFUSED   /* the work does not start */
+};
+
+/* What follows if opening or proving has failed with `err`.  `may_fall_back`: even a named device
+ * is not refused, as when the work has already begun. */
+enum device_verdict device_verdict(struct device_choice choice, int err, bool may_fall_back);
+
+/* Turns the cause, which begins with the device's name, into the whole refusal. */
+void device_refusal(struct nn_error *error);
+
+/* Whether a parent of this process has started the choice's driver, so that it cannot be used. */
+bool device_choice_is_forked(struct device_choice choice);
 
 #endif

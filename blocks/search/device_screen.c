@@ -194,7 +194,7 @@ static enum device_screen_status scan(struct screening *screening)
 
 enum device_screen_status device_screen_run(const struct device_search *search)
 {
-    struct nn_lane *lane = matrix_device_take_lane(search->device);
+    struct nn_lane *lane = matrix_device_take_search_lane(search->device);
     struct screening screening = {.search = search};
     enum device_screen_status status = DEVICE_SCREEN_FAILED;
 

@@ -578,7 +578,7 @@ bool search_tile(struct scratch *scratch, const struct block *block, const void 
 {
     if (few_rows_suit(block))
         return search_few_rows(scratch, block, operands, task);
-    const bool may_use_device = matrix_device_is_open(task->device) && device_screen_suits(block);
+    const bool may_use_device = device_screen_suits(block) && matrix_device_searches(task->device);
 
     return search_many_rows(scratch, block, operands, task, may_use_device);
 }

@@ -2,11 +2,12 @@
 #include <coordinator/inference/prediction_device.h>
 
 #include <blocks/inference.h>
+#include <cluster/util/numbers.h>
 #include <cluster/util/text.h>
 #include <coordinator/job/lifecycle.h>
-#include <nn/internal/device.h>
 
-#include <unistd.h>
+/* The samples for which a model has memory at first.  Larger calls get more. */
+enum { SAMPLES_MIN = 64 };
 
 /* The estimates of `auto`. */
 static const double thread_cost_per_s = 0x1p36; /* of block_cost, on one thread of the CPU */
@@ -14,12 +15,18 @@ static const double copied_floats_per_s = 1e9;  /* to and from a card, by one th
 static const double opening_s = 1.5;            /* the driver, the kernels and the proof */
 static const double call_s = 1e-3;              /* on a card that is open */
 
-/* The process that has started each driver.  A fork copies it. */
-static _Atomic pid_t cuda_starter, opencl_starter;
-
-static _Atomic pid_t *starter_of(struct device_choice choice)
+static void free_executor(struct prediction_device *device)
 {
-    return choice.kind == DEVICE_OPENCL ? &opencl_starter : &cuda_starter;
+    nn_executor_free(device->executor);
+    device->executor = NULL;
+}
+
+static void close_device(void *argument)
+{
+    struct prediction_device *device = argument;
+
+    free_executor(device);
+    chosen_device_close(&device->chosen);
 }
 
 void prediction_device_init(struct prediction_device *device, struct device_choice choice,
@@ -28,91 +35,84 @@ void prediction_device_init(struct prediction_device *device, struct device_choi
     *device = (struct prediction_device){.model = model,
                                          .weights = weights,
                                          .is_wanted = choice.kind != DEVICE_CPU,
-                                         .choice = choice};
+                                         .choice = choice,
+                                         .idle = {.give_up = close_device, .argument = device},
+                                         .samples_max = SAMPLES_MIN};
     pthread_mutex_init(&device->lock, NULL);
-}
-
-static void close_device(struct prediction_device *device)
-{
-    nn_executor_free(device->executor);
-    device->executor = NULL;
-    chosen_device_close(&device->chosen);
 }
 
 void prediction_device_fini(struct prediction_device *device)
 {
+    nn_idle_end(&device->idle);
     close_device(device);
     pthread_mutex_destroy(&device->lock);
 }
 
-static int load_model(struct prediction_device *device, struct nn_error *error)
+static void enter(struct prediction_device *device)
 {
-    const struct nn_executor_config config = {.model = device->model, .leaf = 1, .test_leaf = 1};
-    int err = nn_executor_open(&device->executor, device->chosen.device, &config, error);
+    pthread_mutex_lock(&device->lock);
+    nn_idle_end(&device->idle);
+}
+
+static void leave(struct prediction_device *device)
+{
+    device->idle.device = device->chosen.device;
+    if (device->executor)
+        nn_idle_begin(&device->idle);
+    pthread_mutex_unlock(&device->lock);
+}
+
+static int load_model(void *user, const struct chosen_device *chosen, struct nn_error *error)
+{
+    struct prediction_device *device = user;
+    const struct nn_executor_config config = {
+        .model = device->model, .leaf = 1, .test_leaf = 1, .infer_max = device->samples_max};
+    int err = nn_executor_open(&device->executor, chosen->device, &config, error);
 
     if (err < 0)
         return err;
     err = nn_executor_prove(device->executor, NULL);
     if (err == 0)
         err = nn_executor_store(device->executor, NN_WEIGHTS, device->weights);
-    if (err < 0)
+    if (err < 0) {
         *error = *nn_executor_error(device->executor);
-    return err;
-}
-
-/* A message starts with the device's name. */
-static int open_device(struct prediction_device *device, struct nn_error *error)
-{
-    struct nn_error cause;
-    int err = chosen_device_open(&device->chosen, device->choice, error);
-
-    if (err != NN_EMISSING)
-        *starter_of(device->choice) = getpid();
-    while (err == 0) {
-        text_format(device->name, sizeof device->name, "%s (%s)", device->chosen.label,
-                    nn_device_report(device->chosen.device).name);
-        err = load_model(device, &cause);
-        if (err == 0)
-            break;
-        text_format(error->text, sizeof error->text, "%s: %s", device->name, cause.text);
-        nn_executor_free(device->executor);
-        device->executor = NULL;
-        err = chosen_device_replace(&device->chosen, err);
+        free_executor(device);
     }
     return err;
 }
 
-static void warn(struct prediction_device *device, const char *why)
+/* Returns false if the prediction is refused, with the cause in `error`. */
+static bool open_device(struct prediction_device *device, bool has_begun, struct nn_error *error)
 {
-    text_format(device->warning, sizeof device->warning, "predicting on the CPU instead of %s",
-                why);
-}
+    const bool is_forked = device_choice_is_forked(device->choice);
+    int err =
+        device->chosen.device ? 0 : chosen_device_open(&device->chosen, device->choice, error);
 
-static bool gives_up_after_fork(struct prediction_device *device)
-{
-    const pid_t starter = *starter_of(device->choice);
+    if (err == 0)
+        err = chosen_device_prove(&device->chosen, load_model, device, NULL, error);
+    device->is_serving = err == 0;
+    if (err == 0)
+        return true;
+    const enum device_verdict verdict = device_verdict(device->choice, err, has_begun || is_forked);
 
-    if (starter == 0 || starter == getpid())
-        return false;
-    warn(device, "the GPU: this process was forked after its parent started the driver");
-    device->is_wanted = false;
-    return true;
+    if (verdict == DEVICE_REPLACED)
+        device_warning(device->warning, "predicting", NULL, error->text);
+    device->is_wanted = device_choice_is_named(device->choice) && !is_forked && err != NN_EINVAL;
+    return verdict != DEVICE_REFUSED;
 }
 
 int prediction_device_require(struct prediction_device *device, struct nn_error *error)
 {
-    struct nn_error why;
-    int err = 0;
-
     if (!device_choice_is_named(device->choice))
         return EXIT_DONE;
-    pthread_mutex_lock(&device->lock);
-    if (device->is_wanted && !device->executor && !gives_up_after_fork(device))
-        err = open_device(device, &why);
-    pthread_mutex_unlock(&device->lock);
-    if (err == 0)
+    enter(device);
+    const bool may_start =
+        !device->is_wanted || device->executor || open_device(device, false, error);
+
+    leave(device);
+    if (may_start)
         return EXIT_DONE;
-    text_format(error->text, sizeof error->text, "cannot use %s" DEVICE_REMEDY, why.text);
+    device_refusal(error);
     return EXIT_NOT_STARTED;
 }
 
@@ -125,51 +125,54 @@ static bool is_faster(const struct block *block, uint32_t threads, double fixed_
     return fixed_s + copies_s < cpu_s;
 }
 
-static void open_automatically(struct prediction_device *device)
-{
-    struct nn_error why;
-
-    if (!device->is_wanted || gives_up_after_fork(device))
-        return;
-    const int err = open_device(device, &why);
-
-    if (err < 0 && err != NN_EMISSING)
-        warn(device, why.text);
-    device->is_wanted = err == 0;
-}
-
 bool prediction_device_takes(struct prediction_device *device, const struct block *block,
                              uint32_t threads)
 {
     const bool is_automatic = device->choice.kind == DEVICE_AUTO;
+    struct nn_error why;
 
     if (!device->is_wanted || (is_automatic && !is_faster(block, threads, call_s)))
         return false;
-    pthread_mutex_lock(&device->lock);
-    if (is_automatic && !device->executor && is_faster(block, threads, opening_s))
-        open_automatically(device);
-    const bool is_open = device->executor != NULL;
+    enter(device);
+    if (is_automatic && device->is_wanted && !device->executor &&
+        is_faster(block, threads, opening_s))
+        open_device(device, true, &why);
+    const bool takes = is_automatic ? device->executor != NULL : device->is_serving;
 
-    pthread_mutex_unlock(&device->lock);
-    return is_open;
+    leave(device);
+    return takes;
+}
+
+/* Since the last call, the model may have given up its memory. */
+static void provide(struct prediction_device *device, size_t count)
+{
+    struct nn_error why;
+
+    while (device->samples_max < min(count, NN_FORWARD_SAMPLES_MAX)) {
+        device->samples_max *= 2;
+        free_executor(device);
+    }
+    if (!device->executor)
+        open_device(device, true, &why);
 }
 
 bool prediction_device_run(struct prediction_device *device, const float *samples, size_t count,
                            float *outputs)
 {
-    pthread_mutex_lock(&device->lock);
-    if (device->executor && nn_executor_infer(device->executor, samples, count, outputs) < 0) {
-        char why[PREDICTION_WARNING_MAX];
-
-        text_format(why, sizeof why, "%s: %s", device->name,
-                    nn_executor_error(device->executor)->text);
-        warn(device, why);
-        close_device(device);
+    enter(device);
+    if (device->is_serving)
+        provide(device, count);
+    if (device->is_serving && nn_executor_infer(device->executor, samples, count, outputs) < 0) {
+        device_warning(device->warning, "predicting", device->chosen.name,
+                       nn_executor_error(device->executor)->text);
+        free_executor(device);
+        chosen_device_give_up(&device->chosen);
+        device->is_serving = false;
         device->is_wanted = device_choice_is_named(device->choice);
     }
-    const bool has_computed = device->executor != NULL;
+    const bool has_computed = device->is_serving;
 
-    pthread_mutex_unlock(&device->lock);
+    leave(device);
     return has_computed;
 }
 

@@ -9,16 +9,18 @@
  * card only for a prediction that repays the start of the driver, and keeps it for later ones.  A
  * device that fails is closed with one warning, and the CPU computes the rest.  A named device is
  * tried again for the next prediction.  The child of a fork cannot use a driver that its parent has
- * started, so it predicts on the CPU, whatever was chosen.
+ * started, so it predicts on the CPU, whatever was chosen.  Between two calls the model is idle: it
+ * may have to give up its memory on the card, and is then opened and proved again.
  */
 
 #include <cluster/proto/blocks.h>
+#include <nn/internal/device.h>
 #include <train/device_choice.h>
 
 #include <pthread.h>
 #include <stdatomic.h>
 
-enum { PREDICTION_WARNING_MAX = 512 };
+enum { PREDICTION_WARNING_MAX = DEVICE_WARNING_MAX };
 
 /* It must not move. */
 struct prediction_device {
@@ -27,11 +29,15 @@ struct prediction_device {
     _Atomic bool is_wanted; /* false: the choice is the CPU, or has been given up for good */
     struct device_choice choice;
 
-    pthread_mutex_t lock; /* for all below */
+    pthread_mutex_t lock;                 /* for all below */
+    bool is_serving;                      /* it has been opened, and has not failed since */
+    uint32_t samples_max;                 /* for which it takes memory */
+    char warning[PREDICTION_WARNING_MAX]; /* "": there is none to take */
+
+    /* While the model is idle, a different thread may close these. */
+    struct nn_idle_user idle;
     struct chosen_device chosen;
-    struct nn_executor *executor;          /* NULL: it is not open */
-    char name[PREDICTION_WARNING_MAX / 4]; /* of the open device, for messages */
-    char warning[PREDICTION_WARNING_MAX];  /* "": there is none to take */
+    struct nn_executor *executor; /* NULL: it is not open */
 };
 
 /* The model and its weights are borrowed until prediction_device_fini. */

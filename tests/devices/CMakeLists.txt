@@ -21,6 +21,12 @@ gradwire_program_test(NAME test_device_replica_opencl PROGRAM test_device_replic
 gradwire_use_stand_in(test_device_replica)
 gradwire_use_stand_in(test_device_faults test_device_faults_all test_device_auto ONLY)
 
+gradwire_test(NAME test_device_sharing SOURCES test_device_sharing.c course.c ../train/problem.c
+  LIBS coordinator_run blocks train LABELS coordinator threads)
+target_compile_definitions(test_device_sharing PRIVATE _GNU_SOURCE)
+target_link_options(test_device_sharing PRIVATE LINKER:--wrap=nn_lane_prove_products,--wrap=nn_screen_prove)
+gradwire_use_stand_in(test_device_sharing ONLY)
+
 foreach(case sync strategies replays federation federated_regression benchmark evaluation divergence
              stop_and_resume status cluster lost_card full_card refusals opencl)
   gradwire_script_test(NAME e2e_device_${case} TIMEOUT 180 LABELS e2e

@@ -16,7 +16,8 @@
 # These variables are read whenever a card that is not in use is opened:
 #   STAND_IN_CARDS=1, STAND_IN_MEMORY_MIB=4096, STAND_IN_PROCESSORS=4
 #   STAND_IN_BLOCK_THREADS=1024, STAND_IN_BLOCK_SHARED_LEN=49152   the limits that it reports
-#   STAND_IN_INTEGRATED=1           it reports that it shares the host's memory
+#   STAND_IN_INTEGRATED=1           it shares the host's memory, and what is taken is the page cache
+#   STAND_IN_EXCLUSIVE=1            it reports that it admits only one process
 #   STAND_IN_SEED=0                 of the orders of launches, blocks and threads; read once
 #   STAND_IN_EAGER=1                queued work runs at once, instead of when the host waits
 #   STAND_IN_COUNTS=1               the process prints its launches, copies, waits and time at exit
@@ -91,15 +92,18 @@ add_dependencies(tests_with_threads stand_in)
 
 # The drivers with the kernels of these tests, instead of libnn's.
 add_library(test_drivers STATIC EXCLUDE_FROM_ALL rig.c ${nn_source}/gpu/device.c ${nn_source}/gpu/drivers/cuda.c
+  ${nn_source}/gpu/drivers/context.c ${nn_source}/gpu/drivers/modules.c
   ${nn_source}/gpu/drivers/opencl.c ${nn_source}/gpu/drivers/support.c ${nn_source}/base/fail.c)
 target_include_directories(test_drivers PUBLIC ${PROJECT_SOURCE_DIR} ${PROJECT_SOURCE_DIR}/nn/include)
 target_compile_definitions(test_drivers PUBLIC _POSIX_C_SOURCE=200809L)
-target_link_libraries(test_drivers PRIVATE gradwire_options ${CMAKE_DL_LIBS})
+target_link_libraries(test_drivers PRIVATE gradwire_options Threads::Threads ${CMAKE_DL_LIBS})
 nn_embed_kernels(test_drivers kernels/test_kernels.c)
 
 gradwire_test(NAME test_driver SOURCES test_driver.c LIBS test_drivers)
 gradwire_use_stand_in(test_driver)
 gradwire_program_test(NAME test_driver_opencl PROGRAM test_driver ARGS opencl LABELS integration)
+
+gradwire_test(NAME test_modules SOURCES test_modules.c LIBS test_drivers LABELS threads)
 
 gradwire_test(NAME test_driver_refusals SOURCES test_driver_refusals.c LIBS test_drivers)
 target_link_options(test_driver_refusals PRIVATE LINKER:--wrap=dlopen,--wrap=dlsym)

@@ -24,7 +24,7 @@ POOL = ("--pool", "lab", *LOOPBACK, "--threads", 1)
 ENDLESS = ("--set", "train.epochs=1000000")
 FALLBACK = "predicting on the CPU instead of gpu:0"
 WRONG_BITS = r"cannot use gpu:0 \(.*bits"
-LAUNCHES_OF_OPENING = 3  # at least as many as the proof of a prediction needs
+LAUNCHES_OF_OPENING = 5  # at least as many as the two proofs of a large prediction need
 X = np.random.default_rng(1).normal(size=(70, 8)).astype("f4")
 Y = np.arange(len(X)) % 3
 # It runs its last argument on this machine.

@@ -381,43 +381,36 @@ static int prepare(struct device_backend *device, const atomic_bool *cancelled,
     return err;
 }
 
-/* Starts the message with the device's name. */
-static void name_error(const char *name, struct nn_error *error)
-{
-    const struct nn_error cause = *error;
+struct opening {
+    const struct device_backend_config *config;
+    const atomic_bool *cancelled;
+    struct device_backend *device;
+};
 
-    text_format(error->text, sizeof error->text, "%s: %s", name, cause.text);
-}
-
-/* Takes `chosen` only if it succeeds. */
-static int open_on(struct device_backend **out, const struct chosen_device *chosen,
-                   const struct device_backend_config *config, const atomic_bool *cancelled,
-                   struct nn_error *error)
+static int open_on(void *user, const struct chosen_device *chosen, struct nn_error *error)
 {
     static const struct backend_type type = {.begin = begin,
                                              .advance = advance,
                                              .train = train,
                                              .evaluate = evaluate,
                                              .close = close_device};
+    struct opening *opening = user;
+    const struct device_backend_config *config = opening->config;
     struct device_backend *device = malloc(sizeof *device);
 
     *error = (struct nn_error){.text = "not enough memory"};
-    if (!device) {
-        name_error(chosen->label, error);
+    if (!device)
         return NN_ENOMEM;
-    }
     *device = (struct device_backend){
         .backend.type = &type,
         .config = *config,
         .chosen = *chosen,
         .parameters = nn_model_parameters(config->leaves.model),
         .vectors = config->trains ? nn_optim_vectors(&config->leaves.optim) : 0};
-    text_format(device->report.name, sizeof device->report.name, "%s (%s)", chosen->label,
-                nn_device_report(chosen->device).name);
-    const int err = prepare(device, cancelled, error);
+    memcpy(device->report.name, chosen->name, sizeof device->report.name);
+    const int err = prepare(device, opening->cancelled, error);
 
     if (err < 0) {
-        name_error(device->report.name, error);
         device->chosen.device = NULL;
         close_device(&device->backend);
         return err;
@@ -426,7 +419,7 @@ static int open_on(struct device_backend **out, const struct chosen_device *chos
 
     device->report.memory_len = opened.memory_len;
     device->report.used_len = opened.used_len;
-    *out = device;
+    opening->device = device;
     return 0;
 }
 
@@ -434,15 +427,19 @@ int device_backend_open(struct device_backend **out, struct chosen_device *chose
                         const struct device_backend_config *config, const atomic_bool *cancelled,
                         struct nn_error *error)
 {
-    int err;
+    struct opening opening = {config, cancelled, .device = NULL};
+    const int err = chosen_device_prove(chosen, open_on, &opening, cancelled, error);
 
-    while ((err = open_on(out, chosen, config, cancelled, error)) < 0) {
-        if ((cancelled && *cancelled) || (err = chosen_device_replace(chosen, err)) < 0) {
-            chosen_device_close(chosen);
-            break;
-        }
-    }
+    if (err == 0)
+        *out = opening.device;
     return err;
+}
+
+void device_backend_give_up(struct device_backend *device)
+{
+    nn_executor_free(device->executor);
+    device->executor = NULL;
+    chosen_device_give_up(&device->chosen);
 }
 
 const struct device_report *device_backend_report(const struct device_backend *device)

@@ -30,6 +30,9 @@ int device_backend_open(struct device_backend **out, struct chosen_device *chose
                         const struct device_backend_config *config, const atomic_bool *cancelled,
                         struct nn_error *error);
 
+/* Leaves the card as chosen_device_give_up does.  The back end can then only be closed. */
+void device_backend_give_up(struct device_backend *device);
+
 /* Its busy_ns is 0. */
 const struct device_report *device_backend_report(const struct device_backend *device);
 

@@ -56,18 +56,17 @@ void device_use_close(struct device_use *use)
     use->is_in_use = use->is_opening = false;
 }
 
-static void give_up(struct device_use *use, bool is_warning, const char *why)
+/* `cause` begins with the name, unless the device is open. */
+static void give_up(struct device_use *use, bool is_warning, const char *cause)
 {
-    add_notice(use, is_warning, "computing on the CPU instead of ", why);
+    char text[DEVICE_WARNING_MAX];
+
+    device_warning(text, "computing", use->device ? device_backend_report(use->device)->name : NULL,
+                   cause);
+    add_notice(use, is_warning, text, "");
+    if (use->device)
+        device_backend_give_up(use->device);
     device_use_close(use);
-}
-
-static void give_up_open_device(struct device_use *use, bool is_warning, const char *cause)
-{
-    char why[DEVICE_NOTICE_MAX];
-
-    text_format(why, sizeof why, "%s: %s", device_backend_report(use->device)->name, cause);
-    give_up(use, is_warning, why);
 }
 
 int device_use_open(struct device_use *use, bool was_proved, const atomic_bool *is_stopping,
@@ -86,11 +85,11 @@ int device_use_open(struct device_use *use, bool was_proved, const atomic_bool *
         take_into_use(use);
     } else if (is_stopping && *is_stopping) {
         device_use_close(use);
-    } else if (err == NN_EINVAL || was_proved) {
+    } else if (device_verdict(use->choice, err, was_proved) != DEVICE_REFUSED) {
         give_up(use, true, why.text);
     } else {
-        *error = (struct nn_error){.key = ""};
-        text_format(error->text, sizeof error->text, "cannot use %s" DEVICE_REMEDY, why.text);
+        *error = why;
+        device_refusal(error);
         return err;
     }
     return 0;
@@ -117,12 +116,12 @@ static void finish_opening(struct device_use *use)
 
     use->opener = NULL;
     use->is_opening = false;
-    if (err == NN_EMISSING)
+    if (err < 0 && device_verdict(use->choice, err, true) == DEVICE_ABSENT)
         device_use_close(use);
     else if (err < 0)
         give_up(use, true, why.text);
     else if ((double)device_backend_report(use->device)->costs.step_ns > cpu_step_ns(use, batch))
-        give_up_open_device(use, false, "it is slower for this job");
+        give_up(use, false, "it is slower for this job");
     else
         take_into_use(use);
 }
@@ -142,7 +141,7 @@ static void review(struct device_use *use, double left_ns)
         return;
     if (use->device) {
         if (use->behind_ns > behind_max_ns)
-            give_up_open_device(use, false, "it is slower for this job");
+            give_up(use, false, "it is slower for this job");
     } else if (use->opener) {
         if (opener_is_done(use->opener))
             finish_opening(use);
@@ -219,7 +218,7 @@ bool device_use_finish(struct device_use *use, int status)
     if (use->cpu_ns > 0)
         use->behind_ns = fmax(use->behind_ns + lost_ns, 0);
     if (status < 0)
-        give_up_open_device(use, true, device_backend_error(use->device));
+        give_up(use, true, device_backend_error(use->device));
     return status == 0;
 }
 

@@ -19,9 +19,10 @@ struct shape_op {
     /* It pairs each row of A with each column of B, so its tiles share large panels.  Only such
      * operands can be stacked, transposed, symmetric or stored in a narrow type. */
     bool has_factors;
-    bool has_slices; /* a tile's inner dimension can be cut into parts whose results add up */
-    bool has_bounds; /* a tile starts from what earlier ones have found: see matches.h */
-    bool is_vector;  /* C is one row, so messages name a tile by its columns */
+    bool has_slices;  /* a tile's inner dimension can be cut into parts whose results add up */
+    bool has_bounds;  /* a tile starts from what earlier ones have found: see matches.h */
+    bool is_screened; /* a device screens its pairs, instead of multiplying them */
+    bool is_vector;   /* C is one row, so messages name a tile by its columns */
 
     /* The conditions beyond those that block_ok tests for all.  NULL: there are none. */
     bool (*is_valid)(const struct block *block);

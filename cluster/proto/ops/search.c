@@ -34,6 +34,7 @@ static double flop_cost(const struct block *block)
 const struct shape_op shape_op_search = {
     .has_factors = true,
     .has_bounds = true,
+    .is_screened = true,
     .is_valid = is_valid,
     .result_len = matches_len,
     .flop_cost = flop_cost,

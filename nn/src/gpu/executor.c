@@ -6,6 +6,7 @@
 #include "../base/sizes.h"
 #include "../model/optim.h"
 #include "../model/orders.h"
+#include "budget.h"
 #include "kernels/parts_jobs.h"
 #include "weights_hash.h"
 
@@ -19,7 +20,7 @@ enum {
     STAGED_FLOATS = 4 << 20, /* of the samples of a program, unless one step has more */
     COPY_FLOATS = 1 << 20,   /* a slot moves at least so many at once */
     FORWARD_MIN = 4,
-    FORWARD_MAX = 4096,
+    FORWARD_MAX = NN_FORWARD_SAMPLES_MAX,
     FORWARD_FLOATS = 256 << 20, /* more is not taken for the sake of larger evaluations */
     /* Other programs keep this share of the memory, but at most so many floats. */
     RESERVE_SHARE = 8,
@@ -152,7 +153,8 @@ static void fit_forward(struct nn_executor *executor, uint64_t limit, struct nee
 {
     const struct nn_executor_config *config = &executor->config;
     const uint64_t roomy = size_min(size_max(needs->end, FORWARD_FLOATS) + needs->rows, limit);
-    const uint64_t unknown = config->batch_max > 0 ? 0 : FORWARD_MAX;
+    const uint64_t inferred = config->infer_max > 0 ? config->infer_max : FORWARD_MAX;
+    const uint64_t unknown = config->batch_max > 0 ? 0 : inferred;
     const uint64_t wanted = config->test != NULL ? nn_dataset_count(config->test) : unknown;
     const uint64_t staged = float_row(executor, config->test) + config->model->outputs;
 
@@ -180,6 +182,7 @@ static int allocate(struct nn_executor *executor, uint64_t limit, uint64_t sampl
     if (row_store_reserve(&executor->test, &end, sample_limit) < 0 ||
         row_store_reserve(&executor->train, &end, sample_limit) < 0)
         return NN_EINVAL;
+    budget_make_room(device, end * sizeof(float) + nn_device_report(device).spared_len);
     const int err = device->driver->allocate(device, end * sizeof(float), &executor->memory);
 
     needs->end = end;
@@ -221,7 +224,8 @@ static int refuse(struct nn_executor *executor, uint64_t available, uint64_t res
 static int take_device_memory(struct nn_executor *executor, struct needs *needs)
 {
     struct nn_device *device = executor->device;
-    const uint64_t available = device->driver->free_len(device) / sizeof(float);
+    const uint64_t available =
+        (device->driver->free_len(device) + budget_idle_len(device)) / sizeof(float);
     const uint64_t reserve =
         size_min(device->memory_len / sizeof(float) / RESERVE_SHARE, RESERVE_FLOATS);
     uint64_t limit =

@@ -2,8 +2,9 @@
 #ifndef COMPUTE_MATRICES_LOCAL_DEVICES_H
 #define COMPUTE_MATRICES_LOCAL_DEVICES_H
 
-/* The devices of this process's products and searches, one for each value of --device.  They stay
- * open, because starting a driver takes far longer than most calls. */
+/* The devices of this process's products and searches, one for each value of --device.  Those
+ * on the same card share its memory.  They stay open, because starting a driver takes far longer
+ * than most calls. */
 
 #include <blocks/matrix_device.h>
 #include <python/native/export.h>

@@ -28,7 +28,7 @@ CUDA_FUNCTIONS(AS_DECLARATION)
 /* Tells a build without PTX that it may use this driver. */
 EXPORTED const bool stand_in_has_kernels = true;
 
-enum { CARDS_MAX = 16, CONTEXTS_MAX = 8, NEVER = -1 };
+enum { CARDS_MAX = 16, CONTEXTS_MAX = 8, NEVER = -1, EXCLUSIVE_PROCESS = 3 };
 
 /* CUDA's status after the driver was upgraded and the machine was not restarted. */
 enum { DRIVER_MISMATCH = 803 };
@@ -42,8 +42,10 @@ struct allocation {
 /* A card and its primary context. */
 struct card {
     unsigned references;
-    unsigned objects; /* that have not been destroyed */
+    unsigned objects;          /* that have not been destroyed */
+    unsigned streams, modules; /* among those */
     size_t total_len, used_len;
+    size_t cached_len; /* is reported as used, but can be allocated */
     long calls_left, launches_left, allocations_left; /* before a fault, or NEVER */
     bool is_lost, is_eager;
     enum arithmetic arithmetic;
@@ -222,6 +224,8 @@ unsigned stand_in_device_attribute(int *value, unsigned attribute, int card)
         *value = (int)setting("BLOCK_THREADS", THREADS_MAX);
     else if (attribute == CUDA_ATTRIBUTE_BLOCK_SHARED_LEN)
         *value = (int)setting("BLOCK_SHARED_LEN", SHARED_LEN_MAX);
+    else if (attribute == CUDA_ATTRIBUTE_COMPUTE_MODE)
+        *value = setting("EXCLUSIVE", 0) ? EXCLUSIVE_PROCESS : CUDA_MODE_DEFAULT;
     else if (attribute == CUDA_ATTRIBUTE_INTEGRATED)
         *value = (int)setting("INTEGRATED", 0);
     else if (attribute == CUDA_ATTRIBUTE_CAPABILITY_MAJOR)
@@ -250,6 +254,10 @@ unsigned stand_in_context_retain(cuda_context *context, int card)
                                     .is_eager = setting("EAGER", 0)};
         if (cards[card].used_len > cards[card].total_len)
             die("STAND_IN_TAKEN_MIB is more than the card's memory");
+        if (setting("INTEGRATED", 0)) {
+            cards[card].cached_len = cards[card].used_len;
+            cards[card].used_len = 0;
+        }
     }
     cards[card].references++;
     *context = (cuda_context)&cards[card];
@@ -344,6 +352,7 @@ unsigned stand_in_memory_info(size_t *free_len, size_t *total_len)
     const struct card *card = begin_on_card();
 
     *free_len = card->total_len - card->used_len;
+    *free_len -= *free_len < card->cached_len ? *free_len : card->cached_len;
     *total_len = card->total_len;
     return end_on_card(card);
 }
@@ -472,6 +481,7 @@ unsigned stand_in_stream_create(cuda_stream *stream, unsigned flags)
     if (!card->is_lost) {
         struct stream *created = create(card, sizeof *created);
 
+        card->streams++;
         created->card = card;
         STAILQ_INIT(&created->queue);
         *stream = (cuda_stream)created;
@@ -488,9 +498,15 @@ unsigned stand_in_stream_wait(cuda_stream stream)
     return end_on_card(card);
 }
 
+/* A context that a process keeps without any stream has only modules. */
 unsigned stand_in_stream_destroy(cuda_stream stream)
 {
-    return destroy(begin_on_card(), stream);
+    struct card *card = begin_on_card();
+
+    if (--card->streams == 0 && card->objects > card->modules + 1)
+        die("a device was closed with %u objects that were not released",
+            card->objects - card->modules - 1);
+    return destroy(card, stream);
 }
 
 unsigned stand_in_event_create(cuda_event *event, unsigned flags)
@@ -562,6 +578,7 @@ unsigned stand_in_module_load(cuda_module *module, const void *image, unsigned o
         memcpy(loaded->image, image, len);
         loaded->program = setting("PTX", 0) ? ptx_load(image) : NULL;
         *module = (cuda_module)loaded;
+        card->modules++;
     }
     return end_on_card(card);
 }
@@ -587,7 +604,10 @@ unsigned stand_in_module_function(cuda_function *function, cuda_module module, c
 
 unsigned stand_in_module_unload(cuda_module module)
 {
-    return destroy(begin_on_card(), module);
+    struct card *card = begin_on_card();
+
+    card->modules--;
+    return destroy(card, module);
 }
 
 unsigned stand_in_graph_create(cuda_graph *graph, unsigned flags)

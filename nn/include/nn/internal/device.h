@@ -33,17 +33,48 @@ int nn_device_acquire(struct nn_device **out, enum nn_device_kind kind, uint32_t
                       struct nn_error *error);
 void nn_device_release(struct nn_device *device); /* accepts NULL */
 
+/* The devices of a process on one card share a context and its compiled kernels, which end with the
+ * last of them.  Call this before releasing one, and they stay for the next.  That is not so after
+ * a failure, or on a card that admits only one process. */
+void nn_device_keep_context(struct nn_device *device);
+
+/* Whether a parent of this process has started the driver, so that no device can be acquired. */
+bool nn_device_is_forked(enum nn_device_kind kind);
+
 struct nn_device_report {
     char name[NN_DEVICE_NAME_MAX];
     uint32_t processors; /* multiprocessors, or compute units */
     uint64_t memory_len;
-    uint64_t free_len; /* which no process has taken */
-    uint64_t used_len; /* by this nn_device */
+    uint64_t free_len;   /* which no process has taken */
+    uint64_t used_len;   /* by this nn_device */
+    uint64_t spared_len; /* which stays free while the process is within its budget */
 };
 
 struct nn_device_report nn_device_report(struct nn_device *device);
 
+/* ---------- the budget ---------- */
+
+/* The budget of a process on a card is half of the memory that other programs leave.  Only a model
+ * at work may exceed it.  Before any user does, the idle ones give up their memory. */
+struct nn_idle_user {
+    const struct nn_device *device;
+    /* Frees all that is on the device, and releases it.  Any thread may call it. */
+    void (*give_up)(void *argument);
+    void *argument;
+    struct nn_idle_user *next;
+};
+
+/* Between these, the owner must not touch the user, or anything that give_up changes.  Ending is
+ * also right for one that has given up, or never began. */
+void nn_idle_begin(struct nn_idle_user *user);
+void nn_idle_end(struct nn_idle_user *user);
+
+/* For a device that has failed: the card's context can start afresh only once all have left it. */
+void nn_idle_give_up_all(const struct nn_device *device);
+
 /* ---------- a model on a device ---------- */
+
+enum { NN_FORWARD_SAMPLES_MAX = 4096 }; /* that a device evaluates at once */
 
 struct nn_executor_config {
     /* These are borrowed, with the model's constants, until nn_executor_free.  A dataset may be
@@ -57,6 +88,7 @@ struct nn_executor_config {
     uint32_t leaf;
     uint32_t batch_max; /* samples of a gradient; 0: it does not train */
     uint32_t test_leaf; /* samples of a leaf of nn_executor_evaluate */
+    uint32_t infer_max; /* nn_executor_infer takes about so many samples at once; 0: the most */
     uint32_t vectors;   /* of the optimizer's state, for nn_executor_train */
 };
 

@@ -14,9 +14,6 @@
 struct nn_lane;
 
 struct nn_lane_config {
-    /* It borrows the device's own queue, and leaves its kernels to the lanes that open later.  No
-     * other lane may be open at the same time. */
-    bool is_first;
     uint64_t spared_len; /* of the device's memory, which stays free for other programs */
 };
 

@@ -7,11 +7,15 @@
  * call, and keeps the context that it had.
  */
 #include "../../base/fail.h"
+#include "../../base/sizes.h"
+#include "context.h"
 #include "cuda_api.h"
+#include "modules.h"
 #include "support.h"
 
 #include <assert.h>
 #include <dlfcn.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -28,20 +32,14 @@ struct api {
     CUDA_FUNCTIONS(AS_FIELD)
 };
 
-struct loaded_kernel {
-    cuda_module module;
-    cuda_function function;
-    bool is_borrowed; /* from the device whose further queue this is */
-};
-
 struct card {
     struct nn_device device;
     struct api api;
     int handle;
-    cuda_context context;
+    bool is_integrated; /* its memory is the host's */
     cuda_stream stream;
     cuda_event marks[DEVICE_MARKS];
-    struct loaded_kernel kernels[]; /* (kernel_table.count) */
+    cuda_function functions[]; /* (kernel_table.count); NULL until it is launched */
 };
 
 struct device_memory {
@@ -52,6 +50,8 @@ struct device_memory {
 struct device_graph {
     cuda_executable executable;
 };
+
+static _Atomic long starter;
 
 /* ---------- errors and the context ---------- */
 
@@ -81,14 +81,19 @@ static int check(struct card *card, unsigned status, const char *action)
                        card->device.name, action, text_of(&card->api, status), status);
 }
 
+static unsigned push_context(const struct card *card)
+{
+    return card->api.context_push(card->device.context->handle);
+}
+
 static int enter(struct card *card)
 {
     const int err = driver_check(&card->device);
 
-    return err ? err : check(card, card->api.context_push(card->context), "select its context");
+    return err ? err : check(card, push_context(card), "select its context");
 }
 
-static int leave(struct card *card, int err)
+static int leave(const struct card *card, int err)
 {
     cuda_context popped;
 
@@ -99,7 +104,7 @@ static int leave(struct card *card, int err)
 /* A card that has failed still gets its resources back, but a forked child has none. */
 static bool enter_to_release(struct card *card)
 {
-    if (driver_is_forked(&card->device) || card->api.context_push(card->context) != CUDA_OK)
+    if (driver_is_forked(&card->device) || push_context(card) != CUDA_OK)
         return false;
     if (card->stream)
         check(card, card->api.stream_wait(card->stream), "finish its work");
@@ -134,7 +139,6 @@ static int load_library(struct api *api, struct nn_error *error)
 
 static int start_driver(struct api *api, uint32_t *count, struct nn_error *error)
 {
-    static _Atomic long starter;
     int found = 0, err = load_library(api, error);
 
     if (err == 0)
@@ -172,6 +176,7 @@ static int describe(struct card *card, uint32_t idx)
     const struct api *api = &card->api;
     struct nn_device *device = &card->device;
     int major = 0, minor = 0, processors = 0, threads = 0, shared_len = 0;
+    int is_integrated = 0, mode = 0;
     const struct {
         unsigned attribute;
         int *value;
@@ -179,7 +184,9 @@ static int describe(struct card *card, uint32_t idx)
                      {CUDA_ATTRIBUTE_CAPABILITY_MINOR, &minor},
                      {CUDA_ATTRIBUTE_PROCESSORS, &processors},
                      {CUDA_ATTRIBUTE_BLOCK_THREADS, &threads},
-                     {CUDA_ATTRIBUTE_BLOCK_SHARED_LEN, &shared_len}};
+                     {CUDA_ATTRIBUTE_BLOCK_SHARED_LEN, &shared_len},
+                     {CUDA_ATTRIBUTE_INTEGRATED, &is_integrated},
+                     {CUDA_ATTRIBUTE_COMPUTE_MODE, &mode}};
     unsigned status = api->device_get(&card->handle, (int)idx);
 
     if (status == CUDA_OK)
@@ -196,12 +203,15 @@ static int describe(struct card *card, uint32_t idx)
                            device->name, major, minor, CAPABILITY_MAJOR_MIN);
     }
     device->processors = (uint32_t)processors;
+    device->is_exclusive = mode != CUDA_MODE_DEFAULT;
+    card->is_integrated = is_integrated != 0;
     driver_set_limits(device, (size_t)threads, (uint64_t)shared_len);
     return NN_OK;
 }
 
-static int retain_context(struct card *card)
+static int retain_context(struct nn_device *device, void **handle)
 {
+    struct card *card = card_of(device);
     cuda_context context = NULL;
     const unsigned status = card->api.context_retain(&context, card->handle);
 
@@ -211,9 +221,21 @@ static int retain_context(struct card *card)
                            "%s is busy: its compute mode admits no further process",
                            card->device.name);
     }
-    if (status == CUDA_OK)
-        card->context = context;
+    *handle = context;
     return check(card, status, "start");
+}
+
+static void release_context(struct nn_device *device)
+{
+    struct card *card = card_of(device);
+
+    if (push_context(card) == CUDA_OK) {
+        for (uint32_t i = 0; i < kernel_table.count; i++)
+            if (modules_find(device, i))
+                card->api.module_unload(modules_find(device, i));
+        leave(card, NN_OK);
+    }
+    card->api.context_release(card->handle);
 }
 
 static int create_queue(struct card *card)
@@ -238,24 +260,20 @@ static void close_card(struct nn_device *device)
 {
     struct card *card = card_of(device);
 
-    if (card->context && enter_to_release(card)) {
-        for (uint32_t i = 0; i < kernel_table.count; i++)
-            if (card->kernels[i].module && !card->kernels[i].is_borrowed)
-                card->api.module_unload(card->kernels[i].module);
+    if (device->context && enter_to_release(card)) {
         for (size_t i = 0; i < DEVICE_MARKS && card->marks[i]; i++)
             card->api.event_destroy(card->marks[i]);
         if (card->stream)
             card->api.stream_destroy(card->stream);
         leave(card, NN_OK);
     }
-    if (card->context && !driver_is_forked(device))
-        card->api.context_release(card->handle);
+    context_leave(device);
     free(card);
 }
 
 static int open_card(struct nn_device **out, uint32_t idx, struct nn_error *error)
 {
-    struct card *card = calloc(1, sizeof *card + kernel_table.count * sizeof *card->kernels);
+    struct card *card = calloc(1, sizeof *card + kernel_table.count * sizeof(cuda_function));
     uint32_t count = 0;
 
     if (!card)
@@ -269,7 +287,7 @@ static int open_card(struct nn_device **out, uint32_t idx, struct nn_error *erro
     if (err == 0)
         err = describe(card, idx);
     if (err == 0)
-        err = retain_context(card);
+        err = context_join(&card->device, idx);
     if (err == 0)
         err = create_queue(card);
     if (err == 0) {
@@ -282,38 +300,26 @@ static int open_card(struct nn_device **out, uint32_t idx, struct nn_error *erro
     return err;
 }
 
-static int open_queue(struct nn_device *device, struct nn_device **out)
-{
-    const struct card *first = card_of(device);
-    int err = driver_check(device);
-
-    if (err)
-        return err;
-    struct card *card = calloc(1, sizeof *card + kernel_table.count * sizeof *card->kernels);
-    if (!card)
-        return driver_fail(device, NN_ENOMEM, "not enough memory");
-    card->device = *device;
-    card->device.used_len = 0;
-    card->api = first->api;
-    card->handle = first->handle;
-    for (uint32_t i = 0; i < kernel_table.count; i++) {
-        card->kernels[i] = first->kernels[i];
-        card->kernels[i].is_borrowed = first->kernels[i].module != NULL;
-    }
-    err = retain_context(card);
-    if (err == 0)
-        err = create_queue(card);
-    if (err == 0) {
-        *out = &card->device;
-        return NN_OK;
-    }
-    driver_fail(device, err, "%s", card->device.error.text);
-    close_card(&card->device);
-    return err;
-}
-
 /* ---------- memory ---------- */
 
+/* Returns 0 if the kernel does not say. */
+static uint64_t available_host_len(void)
+{
+    static const char key[] = "MemAvailable:";
+    FILE *file = fopen("/proc/meminfo", "re");
+    char line[128];
+    uint64_t kib = 0;
+
+    if (!file)
+        return 0;
+    while (kib == 0 && fgets(line, sizeof line, file))
+        if (strncmp(line, key, strlen(key)) == 0)
+            kib = strtoull(line + strlen(key), NULL, 10);
+    fclose(file);
+    return kib * 1024;
+}
+
+/* On an integrated card the driver counts the page cache as used, which the kernel would drop. */
 static uint64_t free_len_of(struct nn_device *device)
 {
     struct card *card = card_of(device);
@@ -322,7 +328,12 @@ static uint64_t free_len_of(struct nn_device *device)
     if (enter(card) != 0)
         return 0;
     const unsigned status = card->api.memory_info(&free_len, &total_len);
-    return leave(card, check(card, status, "report its memory")) == 0 ? free_len : 0;
+    if (leave(card, check(card, status, "report its memory")) != 0)
+        return 0;
+    if (!card->is_integrated)
+        return free_len;
+    const uint64_t unused_len = total_len - device->context->used_len;
+    return size_max(free_len, size_min(available_host_len(), unused_len));
 }
 
 static int allocate(struct nn_device *device, uint64_t len, struct device_memory **out)
@@ -344,6 +355,7 @@ static int allocate(struct nn_device *device, uint64_t len, struct device_memory
     }
     memory->len = len;
     device->used_len += len;
+    device->context->used_len += len;
     *out = memory;
     return NN_OK;
 }
@@ -359,6 +371,7 @@ static void release(struct nn_device *device, struct device_memory *memory)
         leave(card, NN_OK);
     }
     device->used_len -= memory->len;
+    device->context->used_len -= memory->len;
     free(memory);
 }
 
@@ -398,24 +411,34 @@ static void release_host(struct nn_device *device, struct host_memory *memory)
 /* ---------- graphs ---------- */
 
 /* The driver compiles the PTX for this card, and keeps the result in its cache on disk. */
-static int load_module(struct card *card, const struct kernel *kernel, cuda_module *out)
+static int compile(const struct nn_device *device, const struct kernel *kernel, void **out,
+                   struct nn_error *error)
 {
+    const struct card *card = (const struct card *)device;
     char log[JIT_LOG_MAX] = "";
     unsigned options[] = {CUDA_JIT_ERROR_LOG, CUDA_JIT_ERROR_LOG_LEN};
     /* NOLINTNEXTLINE(performance-no-int-to-ptr): CUDA takes the number in place of a pointer */
     void *values[] = {log, (void *)(uintptr_t)(sizeof log - 1)};
     const char *image = kernel->ptx ? kernel->ptx : kernel->name;
     cuda_module module = NULL;
-    const unsigned status = card->api.module_load(&module, image, 2, options, values);
+    unsigned status = push_context(card);
 
-    if (status == CUDA_OK)
-        *out = module;
-    if (status == CUDA_OK || status == CUDA_OUT_OF_MEMORY)
-        return check(card, status, "load a kernel");
-    return driver_fail(&card->device, NN_EDEVICE,
-                       "%s could not load the kernel %s: %s (CUDA error %u)%s%.*s",
-                       card->device.name, kernel->name, text_of(&card->api, status), status,
-                       *log ? ": " : "", (int)strcspn(log, "\n"), log);
+    if (status == CUDA_OK) {
+        status = card->api.module_load(&module, image, 2, options, values);
+        leave(card, NN_OK);
+    }
+    if (status == CUDA_OUT_OF_MEMORY) {
+        return nn_fail(error, NN_ENOMEM, NULL, "%s has too little free memory to load a kernel",
+                       device->name);
+    }
+    if (status != CUDA_OK) {
+        return nn_fail(error, NN_EDEVICE, NULL,
+                       "%s could not load the kernel %s: %s (CUDA error %u)%s%.*s", device->name,
+                       kernel->name, text_of(&card->api, status), status, *log ? ": " : "",
+                       (int)strcspn(log, "\n"), log);
+    }
+    *out = module;
+    return NN_OK;
 }
 
 static int find_function(struct card *card, const struct launch *launch, cuda_function *out)
@@ -423,18 +446,16 @@ static int find_function(struct card *card, const struct launch *launch, cuda_fu
     uint32_t idx = 0;
     int err = driver_find_kernel(&card->device, launch, &idx);
 
-    if (err)
-        return err;
-    struct loaded_kernel *loaded = &card->kernels[idx];
-    if (!loaded->module)
-        err = load_module(card, &kernel_table.kernels[idx], &loaded->module);
-    if (err == 0 && !loaded->function) {
-        const unsigned status =
-            card->api.module_function(&loaded->function, loaded->module, launch->kernel);
+    if (err == 0 && !card->functions[idx]) {
+        err = modules_load(&card->device, launch, 1);
+        if (err)
+            return err;
+        const unsigned status = card->api.module_function(
+            &card->functions[idx], modules_find(&card->device, idx), launch->kernel);
 
         err = check(card, status, "load a kernel");
     }
-    *out = loaded->function;
+    *out = card->functions[idx];
     return err;
 }
 
@@ -510,7 +531,9 @@ static int record(struct nn_device *device, struct device_memory *memory,
 
     if (!graph)
         return driver_fail(device, NN_ENOMEM, "not enough memory");
-    int err = enter(card);
+    int err = modules_load(device, launches, count);
+    if (err == 0)
+        err = enter(card);
     if (err == 0)
         err = leave(card, instantiate(card, memory->address, launches, count, &graph->executable));
     if (err == 0)
@@ -637,9 +660,12 @@ static int wait_for_mark(struct nn_device *device, uint32_t mark)
     return leave(card, check(card, status, "finish its work"));
 }
 
-const struct driver driver_cuda = {.count = count_cards,
+const struct driver driver_cuda = {.starter = &starter,
+                                   .open_context = retain_context,
+                                   .close_context = release_context,
+                                   .compile = compile,
+                                   .count = count_cards,
                                    .open = open_card,
-                                   .open_queue = open_queue,
                                    .close = close_card,
                                    .free_len = free_len_of,
                                    .allocate = allocate,

@@ -21,7 +21,9 @@ enum {
     DEVICE_MARKS = 4
 };
 
+struct device_context;
 struct device_memory; /* on the device */
+struct kernel;
 
 /* One call of a KERNEL of kernels/dialect.h. */
 struct launch {
@@ -60,6 +62,9 @@ struct foreign_places {
 /* A driver's own state begins with this. */
 struct nn_device {
     const struct driver *driver;
+    struct device_context *context;
+    bool is_exclusive;  /* while this process has the context, no other can use the card */
+    bool keeps_context; /* when it is closed */
     char name[NN_DEVICE_NAME_MAX];
     uint32_t processors;
     uint32_t threads_max;       /* of a block */
@@ -73,11 +78,19 @@ struct nn_device {
 };
 
 struct driver {
+    _Atomic long *starter; /* the process that has started it, or 0 */
+    bool compiles_files;   /* a module has a whole file, instead of one kernel */
+
+    /* For context.c and modules.c.  Closing the context unloads its modules.  Several threads may
+     * compile at once. */
+    int (*open_context)(struct nn_device *device, void **handle);
+    void (*close_context)(struct nn_device *device);
+    int (*compile)(const struct nn_device *device, const struct kernel *kernel, void **module,
+                   struct nn_error *error);
+
     int (*count)(uint32_t *count, struct nn_error *error);
+    /* The devices on one card can use each other's memory, and different threads may use them. */
     int (*open)(struct nn_device **out, uint32_t idx, struct nn_error *error);
-    /* A further queue, as a device of its own that a different thread may use.  Both can use each
-     * other's memory, and it has the kernels that `device` has loaded so far.  Close it first. */
-    int (*open_queue)(struct nn_device *device, struct nn_device **out);
     void (*close)(struct nn_device *device);
     uint64_t (*free_len)(struct nn_device *device);
 
@@ -87,7 +100,7 @@ struct driver {
     int (*allocate_host)(struct nn_device *device, size_t len, struct host_memory *out);
     void (*release_host)(struct nn_device *device, struct host_memory *memory);
 
-    /* Loads the kernels that are new to the device.  Every launch gets `memory`. */
+    /* Loads the kernels that are new to the context.  Every launch gets `memory`. */
     int (*record)(struct nn_device *device, struct device_memory *memory,
                   const struct launch *launches, uint32_t count, struct device_graph **out);
     void (*release_graph)(struct nn_device *device, struct device_graph *graph);

@@ -6,6 +6,8 @@
  * queue runs them one after the other.
  */
 #include "../../base/fail.h"
+#include "context.h"
+#include "modules.h"
 #include "opencl_api.h"
 #include "support.h"
 
@@ -36,9 +38,8 @@ struct device_list {
 struct opencl {
     struct nn_device device;
     struct api api;
-    void *id, *context, *queue;
+    void *id, *queue;
     void *marks[DEVICE_MARKS]; /* events; NULL until the mark is set */
-    void *programs[];          /* (kernel_table.file_count) */
 };
 
 struct device_memory {
@@ -55,6 +56,8 @@ struct device_graph {
     uint32_t count;
     struct graph_node nodes[];
 };
+
+static _Atomic long starter;
 
 /* ---------- errors ---------- */
 
@@ -138,7 +141,6 @@ static void find_devices(const struct api *api, struct device_list *list)
 
 static int list_devices(struct api *api, struct device_list *list, struct nn_error *error)
 {
-    static _Atomic long starter;
     int err = load_library(api, error);
 
     if (err == 0)
@@ -210,15 +212,32 @@ static int describe(struct opencl *cl)
     return NN_OK;
 }
 
+static int open_context(struct nn_device *device, void **handle)
+{
+    struct opencl *cl = opencl_of(device);
+    int status = OPENCL_OK;
+
+    *handle = cl->api.context_create(NULL, 1, &cl->id, NULL, NULL, &status);
+    if (status == OPENCL_DEVICE_NOT_AVAILABLE)
+        return driver_fail(device, NN_EDEVICE, "%s is busy", device->name);
+    return check(cl, status, "start");
+}
+
+static void close_context(struct nn_device *device)
+{
+    const struct api *api = &opencl_of(device)->api;
+
+    for (uint32_t i = 0; i < kernel_table.count; i++)
+        if (device->context->modules[i].handle)
+            api->program_release(device->context->modules[i].handle);
+    api->context_release(device->context->handle);
+}
+
 static int create_queue(struct opencl *cl)
 {
     int status = OPENCL_OK;
 
-    cl->context = cl->api.context_create(NULL, 1, &cl->id, NULL, NULL, &status);
-    if (status == OPENCL_DEVICE_NOT_AVAILABLE)
-        return driver_fail(&cl->device, NN_EDEVICE, "%s is busy", cl->device.name);
-    if (status == OPENCL_OK)
-        cl->queue = cl->api.queue_create(cl->context, cl->id, 0, &status);
+    cl->queue = cl->api.queue_create(cl->device.context->handle, cl->id, 0, &status);
     return check(cl, status, "start");
 }
 
@@ -226,23 +245,19 @@ static void close_device(struct nn_device *device)
 {
     struct opencl *cl = opencl_of(device);
 
-    if (cl->context && finish_to_release(cl)) {
+    if (cl->queue && finish_to_release(cl)) {
         for (size_t i = 0; i < DEVICE_MARKS; i++)
             if (cl->marks[i])
                 cl->api.event_release(cl->marks[i]);
-        for (uint32_t i = 0; i < kernel_table.file_count; i++)
-            if (cl->programs[i])
-                cl->api.program_release(cl->programs[i]);
-        if (cl->queue)
-            cl->api.queue_release(cl->queue);
-        cl->api.context_release(cl->context);
+        cl->api.queue_release(cl->queue);
     }
+    context_leave(device);
     free(cl);
 }
 
 static int open_device(struct nn_device **out, uint32_t idx, struct nn_error *error)
 {
-    struct opencl *cl = calloc(1, sizeof *cl + kernel_table.file_count * sizeof *cl->programs);
+    struct opencl *cl = calloc(1, sizeof *cl);
     struct device_list list = {0};
 
     if (!cl)
@@ -259,6 +274,8 @@ static int open_device(struct nn_device **out, uint32_t idx, struct nn_error *er
         err = describe(cl);
     }
     if (err == 0)
+        err = context_join(&cl->device, idx);
+    if (err == 0)
         err = create_queue(cl);
     if (err == 0) {
         *out = &cl->device;
@@ -270,42 +287,16 @@ static int open_device(struct nn_device **out, uint32_t idx, struct nn_error *er
     return err;
 }
 
-static int open_queue(struct nn_device *device, struct nn_device **out)
-{
-    struct opencl *first = opencl_of(device);
-    int status = OPENCL_OK;
-    const int err = driver_check(device);
-
-    if (err)
-        return err;
-    struct opencl *cl = calloc(1, sizeof *cl + kernel_table.file_count * sizeof *cl->programs);
-    if (!cl)
-        return driver_fail(device, NN_ENOMEM, "not enough memory");
-    *cl = (struct opencl){
-        .device = *device, .api = first->api, .id = first->id, .context = first->context};
-    cl->device.used_len = 0;
-    cl->api.context_retain(cl->context);
-    for (uint32_t i = 0; i < kernel_table.file_count; i++) {
-        cl->programs[i] = first->programs[i];
-        if (cl->programs[i])
-            cl->api.program_retain(cl->programs[i]);
-    }
-    cl->queue = cl->api.queue_create(cl->context, cl->id, 0, &status);
-    if (status == OPENCL_OK)
-        *out = &cl->device;
-    else
-        close_device(&cl->device);
-    return check(first, status, "start");
-}
-
 /* ---------- memory ---------- */
 
 /* OpenCL does not report what other processes use. */
 static uint64_t free_len_of(struct nn_device *device)
 {
-    if (driver_check(device) != 0 || device->used_len > device->memory_len)
+    const uint64_t used_len = device->context->used_len;
+
+    if (driver_check(device) != 0 || used_len > device->memory_len)
         return 0;
-    return device->memory_len - device->used_len;
+    return device->memory_len - used_len;
 }
 
 static int allocate(struct nn_device *device, uint64_t len, struct device_memory **out)
@@ -320,13 +311,14 @@ static int allocate(struct nn_device *device, uint64_t len, struct device_memory
     if (!memory)
         return driver_fail(device, NN_ENOMEM, "not enough memory");
     memory->len = len;
-    memory->buffer =
-        cl->api.buffer_create(cl->context, OPENCL_READ_WRITE, len ? len : 1, NULL, &status);
+    memory->buffer = cl->api.buffer_create(device->context->handle, OPENCL_READ_WRITE,
+                                           len ? len : 1, NULL, &status);
     if (status != OPENCL_OK) {
         free(memory);
         return check(cl, status, "hold the model and its data");
     }
     device->used_len += len;
+    device->context->used_len += len;
     *out = memory;
     return NN_OK;
 }
@@ -340,6 +332,7 @@ static void release(struct nn_device *device, struct device_memory *memory)
     if (finish_to_release(cl))
         cl->api.buffer_release(memory->buffer);
     device->used_len -= memory->len;
+    device->context->used_len -= memory->len;
     free(memory);
 }
 
@@ -369,38 +362,44 @@ static void release_host(struct nn_device *device, struct host_memory *memory)
 /* ---------- graphs ---------- */
 
 /* Reports the first error in the compiler's log, or else its first line. */
-static int fail_to_build(struct opencl *cl, void *program, const char *kernel, int status)
+static int fail_to_build(const struct opencl *cl, void *program, const char *kernel, int status,
+                         struct nn_error *error)
 {
     size_t len = 0;
 
     cl->api.program_info(program, cl->id, OPENCL_BUILD_LOG, 0, NULL, &len);
     char *log = calloc(len + 1, 1);
     if (!log)
-        return driver_fail(&cl->device, NN_ENOMEM, "not enough memory");
+        return nn_fail(error, NN_ENOMEM, NULL, "not enough memory");
     cl->api.program_info(program, cl->id, OPENCL_BUILD_LOG, len, log, NULL);
     const char *first_error = strstr(log, "error");
     const char *line = first_error ? first_error : log;
-    const int err = driver_fail(&cl->device, NN_EDEVICE,
-                                "%s could not compile the kernel %s (OpenCL error %d): %.*s",
-                                cl->device.name, kernel, status, (int)strcspn(line, "\n"), line);
+    const int err = nn_fail(error, NN_EDEVICE, NULL,
+                            "%s could not compile the kernel %s (OpenCL error %d): %.*s",
+                            cl->device.name, kernel, status, (int)strcspn(line, "\n"), line);
     free(log);
     return err;
 }
 
-static int build_file(struct opencl *cl, const struct kernel *kernel)
+static int compile(const struct nn_device *device, const struct kernel *kernel, void **out,
+                   struct nn_error *error)
 {
+    const struct opencl *cl = (const struct opencl *)device;
     int status = OPENCL_OK;
-    void *program = cl->api.program_create(cl->context, 1, &kernel->source, NULL, &status);
+    void *program =
+        cl->api.program_create(device->context->handle, 1, &kernel->source, NULL, &status);
 
-    if (status != OPENCL_OK)
-        return check(cl, status, "load a kernel");
+    if (status != OPENCL_OK) {
+        return nn_fail(error, status == OPENCL_OUT_OF_HOST_MEMORY ? NN_ENOMEM : NN_EDEVICE, NULL,
+                       "%s could not load a kernel (OpenCL error %d)", device->name, status);
+    }
     const char *options = kernel_keeps_subnormals(kernel->name) ? "-w" : build_options;
     status = cl->api.program_build(program, 1, &cl->id, options, NULL, NULL);
     if (status == OPENCL_OK) {
-        cl->programs[kernel->file_idx] = program;
+        *out = program;
         return NN_OK;
     }
-    const int err = fail_to_build(cl, program, kernel->name, status);
+    const int err = fail_to_build(cl, program, kernel->name, status, error);
     cl->api.program_release(program);
     return err;
 }
@@ -413,15 +412,12 @@ static int init_node(struct opencl *cl, struct device_memory *memory, const stru
     uint32_t idx = 0;
     int status = OPENCL_OK, err = driver_find_kernel(&cl->device, launch, &idx);
 
-    if (err)
-        return err;
-    const struct kernel *kernel = &kernel_table.kernels[idx];
-    if (!cl->programs[kernel->file_idx])
-        err = build_file(cl, kernel);
+    if (err == 0 && !modules_find(&cl->device, idx))
+        err = modules_load(&cl->device, launch, 1);
     if (err)
         return err;
     *node = (struct graph_node){
-        .kernel = cl->api.kernel_create(cl->programs[kernel->file_idx], kernel->name, &status),
+        .kernel = cl->api.kernel_create(modules_find(&cl->device, idx), launch->kernel, &status),
         .all_threads = {(size_t)launch->grid[0] * launch->threads, launch->grid[1],
                         launch->grid[2]},
         .block = {launch->threads, 1, 1}};
@@ -451,7 +447,7 @@ static void release_graph(struct nn_device *device, struct device_graph *graph)
 static int record(struct nn_device *device, struct device_memory *memory,
                   const struct launch *launches, uint32_t count, struct device_graph **out)
 {
-    int err = driver_check(device);
+    int err = modules_load(device, launches, count);
 
     if (err)
         return err;
@@ -556,9 +552,13 @@ static int wait_for_mark(struct nn_device *device, uint32_t mark)
     return check(cl, cl->api.event_wait(1, &cl->marks[mark]), "finish its work");
 }
 
-const struct driver driver_opencl = {.count = count_devices,
+const struct driver driver_opencl = {.starter = &starter,
+                                     .compiles_files = true,
+                                     .open_context = open_context,
+                                     .close_context = close_context,
+                                     .compile = compile,
+                                     .count = count_devices,
                                      .open = open_device,
-                                     .open_queue = open_queue,
                                      .close = close_device,
                                      .free_len = free_len_of,
                                      .allocate = allocate,

@@ -41,7 +41,6 @@ enum {
       size_t *len)                                                                                 \
     X(context_create, clCreateContext, void *, const intptr_t *properties, unsigned count,         \
       void *const *ids, void (*notify)(void), void *argument, int *status)                         \
-    X(context_retain, clRetainContext, int, void *context)                                         \
     X(context_release, clReleaseContext, int, void *context)                                       \
     X(queue_create, clCreateCommandQueue, void *, void *context, void *id, uint64_t properties,    \
       int *status)                                                                                 \
@@ -62,7 +61,6 @@ enum {
       const char *options, void (*notify)(void), void *argument)                                   \
     X(program_info, clGetProgramBuildInfo, int, void *program, void *id, unsigned what,            \
       size_t capacity, void *value, size_t *len)                                                   \
-    X(program_retain, clRetainProgram, int, void *program)                                         \
     X(program_release, clReleaseProgram, int, void *program)                                       \
     X(kernel_create, clCreateKernel, void *, void *program, const char *name, int *status)         \
     X(kernel_argument, clSetKernelArg, int, void *kernel, unsigned idx, size_t len,                \

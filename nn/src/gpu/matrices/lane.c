@@ -2,6 +2,8 @@
 #include "lane.h"
 
 #include "../../base/fail.h"
+#include "../budget.h"
+#include "../drivers/context.h"
 #include "../drivers/support.h"
 #include "nn/internal/device_product.h"
 
@@ -14,10 +16,9 @@ int nn_lane_open(struct nn_lane **out, struct nn_device *device, struct nn_lane_
 
     if (!lane)
         return nn_fail(error, NN_ENOMEM, NULL, "not enough memory");
-    *lane = (struct nn_lane){.queue = device, .config = config};
-    const int err = config.is_first ? NN_OK : device->driver->open_queue(device, &lane->queue);
+    *lane = (struct nn_lane){.config = config};
+    const int err = device->driver->open(&lane->queue, device->context->idx, error);
     if (err) {
-        *error = device->error;
         free(lane);
         return err;
     }
@@ -31,8 +32,7 @@ void nn_lane_free(struct nn_lane *lane)
         return;
     lane->queue->driver->release(lane->queue, lane->memory);
     lane->queue->driver->release_host(lane->queue, &lane->host);
-    if (!lane->config.is_first)
-        nn_device_release(lane->queue);
+    nn_device_release(lane->queue);
     free(lane);
 }
 
@@ -44,7 +44,7 @@ const struct nn_error *nn_lane_error(const struct nn_lane *lane)
 int nn_lane_allocate(struct nn_lane *lane, uint64_t len, struct device_memory **out)
 {
     struct nn_device *queue = lane->queue;
-    const bool fits = len + lane->config.spared_len <= queue->driver->free_len(queue);
+    const bool fits = budget_make_room(queue, len + lane->config.spared_len);
     int err = driver_check(queue);
 
     if (err == 0 && !fits)
