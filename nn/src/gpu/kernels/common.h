@@ -89,11 +89,22 @@ INLINE void store4_shared(SHARED float *to, const float from[4])
     *(SHARED float4 *)to = pack4(from);
 }
 
+/* Whether a pipeline has the further barrier that a single stage needs.  In OpenCL it always does,
+ * because a compiler for CPUs copies all the code behind a conditional barrier. */
+INLINE bool has_second_barrier(uint32_t stages)
+{
+#if defined(__OPENCL_VERSION__)
+    return true;
+#else
+    return stages == 1;
+#endif
+}
+
 /* Follows the fetch of a stage in a pipeline.  On a device whose shared memory is too small for all
  * stages, a job has only one, which the block then uses as soon as it has arrived. */
 INLINE void wait_for_single_stage(uint32_t stages)
 {
-    if (stages == 1) {
+    if (has_second_barrier(stages)) {
         COPIES_WAIT(0);
         BARRIER();
     }
