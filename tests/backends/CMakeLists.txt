@@ -71,7 +71,8 @@ gradwire_program_test(NAME test_backend_cuda_32_kib_more PROGRAM compare_backend
   ARGS --device cuda --seed 5 --seeds ${gate_seeds} ENVIRONMENT ${least_shared}
   LABELS nn slow long TIMEOUT 120)
 gradwire_program_test(NAME test_backend_cuda_32_kib_networks PROGRAM compare_backends
-  ARGS --device cuda --oracle cpu --list networks --seeds 5 ENVIRONMENT ${least_shared}
+  ARGS --device cuda --oracle cpu --list networks --seeds 8
+  ENVIRONMENT ${least_shared} STAND_IN_PROCESSORS=1
   LABELS nn slow long TIMEOUT 120)
 gradwire_use_stand_in(test_backend_cuda_32_kib test_backend_cuda_32_kib_more
   test_backend_cuda_32_kib_networks ONLY)
