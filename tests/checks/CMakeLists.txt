@@ -13,6 +13,7 @@ gradwire_script_test(NAME check_configuration LABELS checks quick
 gradwire_script_test(NAME check_readme LABELS checks
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/readme.py ${PROJECT_BINARY_DIR})
 gradwire_script_test(NAME check_cli_reference LABELS checks quick COMMAND ${tools}/cli_reference.py --check)
+gradwire_script_test(NAME check_call_catalog LABELS checks quick COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/call_catalog.py)
 gradwire_script_test(NAME check_scoreboard LABELS checks quick COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/scoreboard.py)
 if(TARGET map-case AND NOT GRADWIRE_SANITIZE) # it preloads libraries, which a sanitizer refuses
   gradwire_script_test(NAME check_time_map LABELS checks slow long

@@ -211,6 +211,7 @@ foreach(name check ctrl_c_torch elastic_comparison elastic_workers eval_training
 endforeach()
 torch_test(numpy_elastic_libraries FILE test_numpy_elastic.py ARGS Libraries LABELS integration)
 torch_test(on_card LABELS gpu integration)
+torch_test(bench_calls LABELS integration netns)
 torch_test(bench_gpu ARGS Cpu LABELS integration)
 torch_test(bench_gpu_stand_in FILE test_bench_gpu.py ARGS StandIn LABELS integration)
 torch_test(estimator_devices FILE test_builtin_devices.py ARGS Estimators LABELS integration)

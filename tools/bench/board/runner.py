@@ -66,10 +66,7 @@ def open_board(path: Path, is_trial: bool) -> Record:
 def _environment(build: Path) -> dict[str, str]:
     """Drops the caller's settings of Gradwire and OpenBLAS, which could slow either side."""
     inherited = {name: value for name, value in os.environ.items() if not name.startswith(("GRADWIRE_", "OPENBLAS_"))}
-    # The old OpenBLAS in faiss's wheel would give a recent CPU its slowest kernel.
-    flags = records.cpu_info().get("flags", "").split()
-    if "avx2" in flags:
-        inherited["OPENBLAS_CORETYPE"] = "SkylakeX" if "avx512f" in flags else "Haswell"
+    inherited |= records.best_openblas_kernel()
     return inherited | {
         "GRADWIRE_BUILD": str(build),
         "GRADWIRE_BIN": str(build / "bin"),

@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: MIT
 """Products, means and searches on arrays in memory, against NumPy, faiss and SciPy's k-d tree."""
 
+from collections.abc import Callable
 from functools import partial
+from typing import Any
 
 import faiss
 import numpy as np
@@ -12,6 +14,7 @@ import gradwire
 
 TOP = 10
 _CLUSTERS = 50
+_FEW_QUERIES = 32
 _TREE_WIDTH_MAX = 8
 
 
@@ -93,14 +96,15 @@ def are_same_neighbours(a: Array, b: Array, metric: str, ours: Array, theirs: Ar
     return not rows.any() or are_close(scores(ours), scores(theirs))
 
 
-def with_faiss_kernels(search: Side) -> dict[str, Side]:
-    """By default, a threshold chooses between these two."""
+def with_faiss_kernels(search: Callable[[Array], Any], queries: int) -> dict[str, Callable[[Array], Array]]:
+    """By default, a threshold chooses between these two. Without BLAS, many queries would take very long."""
 
-    def with_threshold(threshold: int) -> Array:
+    def with_threshold(threshold: int, batch: Array) -> Array:
         faiss.cvar.distance_compute_blas_threshold = threshold
-        return np.asarray(search()[1])
+        return np.asarray(search(batch)[1])
 
-    return {"faiss with BLAS": partial(with_threshold, 0), "faiss": partial(with_threshold, 2**31 - 1)}
+    without_blas = {"faiss": partial(with_threshold, 2**31 - 1)} if queries <= _FEW_QUERIES else {}
+    return {"faiss with BLAS": partial(with_threshold, 0), **without_blas}
 
 
 def search(
@@ -108,14 +112,13 @@ def search(
 ) -> Race:
     """`shape` has the queries, the rows and their width. For the cosine, the peers may assume rows of length 1."""
     queries, rows, width = shape
-    queries = queries if queries <= 32 else setup.size(queries)
+    queries = queries if queries <= _FEW_QUERIES else setup.size(queries)
     a, b = clustered(setup, width, queries, max(setup.size(rows), top + 1))
     if metric == "cosine":
         faiss.normalize_L2(b)
     kind = faiss.METRIC_INNER_PRODUCT if metric == "cosine" else faiss.METRIC_L2
-    peers = with_faiss_kernels(lambda: faiss.knn(a, b, top, kind))
-    if queries > 32 and width > _TREE_WIDTH_MAX:
-        del peers["faiss"]
+    kernels = with_faiss_kernels(lambda batch: faiss.knn(batch, b, top, kind), queries)
+    peers: dict[str, Side] = {name: partial(kernel, a) for name, kernel in kernels.items()}
     if metric == "cosine":
         peers["NumPy"] = lambda: np.argpartition(a @ b.T, -top)[:, -top:]
     elif top == 1:
@@ -129,6 +132,26 @@ def search(
         partial(are_same_neighbours, a, b, metric),
         target,
     )
+
+
+def pairs_within(setup: Setup, rows: int, width: int) -> Race:
+    """All pairs of a matrix's own rows whose cosine is at least 0.9. A tenth of the rows are near copies."""
+    (a,) = clustered(setup, width, setup.size(rows))
+    copies = len(a) // 10
+    a[:copies] = a[-copies:] + 0.1 * setup.normal(copies, width)
+    faiss.normalize_L2(a)
+    index = faiss.IndexFlatIP(width)
+    index.add(a)
+
+    def agree(ours: Any, theirs: tuple[Array, Array, Array]) -> bool:
+        """The peer also finds each row itself."""
+        starts, _, indices = theirs
+        rows_of = np.arange(len(a)).repeat(np.diff(starts.astype(int)))
+        expected = {(row, index) for row, index in zip(rows_of, indices, strict=True) if row != index}
+        return set(zip(*ours.nonzero(), strict=True)) == expected
+
+    peers = {"faiss": lambda: index.range_search(a, 0.9)}
+    return Race(f"pairs among {len(a):,} x {width}", lambda: gradwire.nearest(a, within=0.9), peers, agree)
 
 
 CASES: dict[str, dict[str, Case]] = {
@@ -169,6 +192,8 @@ CASES: dict[str, dict[str, Case]] = {
         "4-queries": partial(search, shape=(4, 60_000, 384), target=1.2),
         "32-queries": partial(search, shape=(32, 30_000, 384), target=1.3),
         "wide": partial(search, shape=(300, 10_000, 1536), target=2),
+        "within-small": partial(pairs_within, rows=500, width=128),
+        "within-large": partial(pairs_within, rows=10_000, width=128),
         "3-values": partial(search, shape=(2000, 30_000, 3), metric="euclidean"),
         "8-values": partial(search, shape=(2000, 30_000, 8), metric="euclidean"),
         "top-91": partial(search, shape=(3000, 8000, 50), top=91, metric="euclidean"),

@@ -114,6 +114,30 @@ def blocking(setup: Setup, size: int, count: int, echoes: bool = False, target: 
     return Race(str(work), ours, peers, lambda own, theirs: own == theirs == work.message, target)
 
 
+def connection(setup: Setup) -> Race:
+    """Opens a connection, has one message sent back, and closes both ends."""
+    work, address = _Work(setup.rng.bytes(setup.size(100)), 1, True), f"{_HOST}:{_PORT}"
+    server, client = _tls_contexts()
+    run(BIN / "rdt-cat", "--keygen", "key")
+    listener = setup.enter_context(rdt.Listener(address, key_file="key"))
+    tcp = setup.enter_context(socket.create_server((_HOST, 0)))
+    thread = setup.enter_context(ThreadPoolExecutor(1))
+
+    def ours() -> bytes:
+        with rdt.Endpoint.connect(address, key_file="key") as near, listener.accept() as far:
+            return _with_threads(near, far, work)
+
+    def with_tls() -> bytes:
+        accepting = thread.submit(lambda: server.wrap_socket(tcp.accept()[0], server_side=True))
+        with (
+            client.wrap_socket(socket.create_connection(tcp.getsockname()), server_hostname="a") as near,
+            accepting.result() as far,
+        ):
+            return _with_threads(_Framed(near), _Framed(far), work)
+
+    return Race(str(work), ours, {"TLS": with_tls}, lambda own, theirs: own == theirs == work.message)
+
+
 async def _tls_streams() -> tuple[_AsyncFramed, _AsyncFramed]:
     server, client = _tls_contexts()
     accepted = asyncio.Queue[_AsyncFramed]()
@@ -138,7 +162,7 @@ def tasks(setup: Setup, size: int, count: int, echoes: bool = False, target: flo
     )
 
 
-def wait_for_port(process: "subprocess.Popen[bytes]", port: int) -> None:
+def _wait_for_port(process: "subprocess.Popen[bytes]", port: int) -> None:
     while f":{port:04X} " not in Path("/proc/net/udp").read_text() + Path("/proc/net/udp6").read_text():
         if process.poll() is not None:
             raise RuntimeError(f"{process.args!r} ended with {process.returncode}")
@@ -153,13 +177,18 @@ def echoes_in_c(setup: Setup) -> Race:
         options = f"--port {port} --size {size} --count {count} --secs 60 --mode encrypt".split()
         with subprocess.Popen([BIN / program, "pong", *options], stdout=subprocess.DEVNULL) as server:
             try:
-                wait_for_port(server, port)
+                _wait_for_port(server, port)
                 return run(BIN / program, "ping", *options)
             finally:
                 server.terminate()
 
-    peers = {"librdt's event loop": partial(echoes, "rdt-bench", _PORT + 1)}
-    return Race(f"{count:,} x {size} B", partial(echoes, "defaults-bench", _PORT), peers, lambda *_: True, 0.9)
+    return Race(
+        f"{count:,} x {size} B",
+        partial(echoes, "defaults-bench", _PORT),
+        {"librdt's event loop": partial(echoes, "rdt-bench", _PORT + 1)},
+        lambda *reports: all(f"PING n={count} " in report for report in reports),
+        0.9,
+    )
 
 
 CASES: dict[str, dict[str, Case]] = {
@@ -174,6 +203,7 @@ CASES: dict[str, dict[str, Case]] = {
         "stream-100": partial(blocking, size=100, count=5000),
         "stream-16k": partial(blocking, size=16_000, count=1000),
         "stream-1m": partial(blocking, size=1_000_000, count=30),
+        "open-and-close": connection,
         "c-echoes": echoes_in_c,
     },
 }

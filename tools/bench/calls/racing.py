@@ -44,6 +44,7 @@ class Race(NamedTuple):
     agree: Callable[[Any, Any], object]  # whether our result matches a peer's
     target: float = 1.0
     describe: Callable[[Any], str] | None = None  # a result's quality, where the sides may differ
+    calls: int = 1  # that a side makes each time
 
 
 class Outcome(NamedTuple):
@@ -157,5 +158,5 @@ def measure(race: Race, rounds: int | None, is_trial: bool) -> Outcome:
     notes = [f"WRONG: differs from {wrong[0]}"] if wrong else []
     if qualities:
         notes.append(f"{qualities['']} against {qualities[peer]}")
-    medians = statistics.median(ours), statistics.median(times[peer])
+    medians = statistics.median(ours) / race.calls, statistics.median(times[peer]) / race.calls
     return Outcome(race.size, peer, *medians, ratios, race.target, not wrong, "; ".join(notes))

@@ -47,6 +47,12 @@ def cpu_info() -> dict[str, str]:
     return {key.strip(): value.strip() for key, _, value in lines}
 
 
+def best_openblas_kernel() -> dict[str, str]:
+    """The variable that selects it. The old OpenBLAS in faiss's wheel would give a recent CPU its slowest kernel."""
+    flags = cpu_info().get("flags", "").split()
+    return {"OPENBLAS_CORETYPE": "SkylakeX" if "avx512f" in flags else "Haswell"} if "avx2" in flags else {}
+
+
 def mean_idle_s() -> float:
     """Returns how long the cores that this process may use have been idle. Time taken by a hypervisor is not idle."""
     names = {f"cpu{core}" for core in os.sched_getaffinity(0)}
