@@ -40,14 +40,15 @@ endforeach()
 gradwire_label(integration e2e_device_cluster e2e_device_opencl)
 
 foreach(case same_bytes opencl lost_card refusals resumed_without_the_card large_tiles rows_sent_once
-             rows_that_do_not_stay small_node automatic cluster)
+             rows_that_do_not_stay small_node automatic cluster little_shared_memory)
   gradwire_script_test(NAME e2e_device_search_${case} TIMEOUT 180 LABELS e2e
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/searches.py ${case})
 endforeach()
 gradwire_use_stand_in(e2e_device_search_same_bytes e2e_device_search_cluster)
 gradwire_use_stand_in(e2e_device_search_lost_card e2e_device_search_refusals
   e2e_device_search_resumed_without_the_card e2e_device_search_large_tiles e2e_device_search_small_node
-  e2e_device_search_rows_sent_once e2e_device_search_rows_that_do_not_stay e2e_device_search_automatic ONLY)
+  e2e_device_search_rows_sent_once e2e_device_search_rows_that_do_not_stay e2e_device_search_automatic
+  e2e_device_search_little_shared_memory ONLY)
 gradwire_label(integration e2e_device_search_opencl)
 gradwire_label(long e2e_device_search_same_bytes e2e_device_search_cluster
   e2e_device_search_resumed_without_the_card e2e_device_search_large_tiles e2e_device_search_small_node

@@ -45,6 +45,16 @@ def opencl():
     same_bytes("opencl")
 
 
+def little_shared_memory():
+    """It has the 32 KiB that OpenCL promises, less what the driver leaves to the device."""
+    with Search() as place:
+        place.save(a=normal(900, 150))
+        words = ("a.npy", "--top", 3, "--within", 0.2)
+        expected = place.output(*words)
+        assert place.output(*words, *GPU, env=card(block_shared_len=32704)) == expected
+        assert "instead of" not in place.log, place.log
+
+
 def lost_card():
     """The loss also shows that the tiles use the card."""
     with Search() as place:
@@ -208,6 +218,7 @@ if __name__ == "__main__":
         same_bytes,
         opencl,
         lost_card,
+        little_shared_memory,
         refusals,
         resumed_without_the_card,
         large_tiles,
