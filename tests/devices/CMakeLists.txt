@@ -59,6 +59,9 @@ gradwire_test(NAME test_ordered_product SOURCES test_ordered_product.c LIBS bloc
   LABELS coordinator threads)
 target_compile_definitions(test_ordered_product PRIVATE _GNU_SOURCE)
 gradwire_use_stand_in(test_ordered_product)
+gradwire_program_test(NAME test_ordered_product_32_kib PROGRAM test_ordered_product
+  ENVIRONMENT STAND_IN_BLOCK_SHARED_LEN=32704 LABELS coordinator long)
+gradwire_use_stand_in(test_ordered_product_32_kib ONLY)
 gradwire_program_test(NAME test_ordered_product_opencl PROGRAM test_ordered_product ARGS opencl
   LABELS coordinator integration TIMEOUT 300)
 

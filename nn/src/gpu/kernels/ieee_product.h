@@ -157,9 +157,12 @@ INLINE void multiply(GLOBAL real *memory, GLOBAL const real *all_a, GLOBAL const
                 chains[i][j] = 0;
         ROLLED
         for (uint32_t term = first; term < least(terms, first + IEEE_CHAIN); term += IEEE_DEPTH) {
-            SHARED real *stage = shared + (term / IEEE_DEPTH % 2 ? 2 * OPERAND_ELEMENTS : 0);
+            SHARED real *stage =
+                shared + (job.stages > 1 && term / IEEE_DEPTH % 2 ? 2 * OPERAND_ELEMENTS : 0);
             const uint32_t terms_left = terms - least(terms, term + IEEE_DEPTH);
 
+            if (has_second_barrier(job.stages))
+                BARRIER(); /* other threads may still read it */
             EACH_INDEX (e, FETCHED) {
                 stage[a.slot + e * FETCH_STEP] = next_a[e];
                 stage[OPERAND_ELEMENTS + b.slot + e * FETCH_STEP] = next_b[e];

@@ -12,7 +12,8 @@ enum {
     IEEE_DEPTH = 8,  /* the terms of one stage in shared memory */
     /* Its rows are a little longer than the side, which spreads them over the banks. */
     IEEE_LINE = IEEE_SIDE + 4,
-    IEEE_SHARED_ELEMENTS = 2 * 2 * IEEE_DEPTH * IEEE_LINE /* two stages of two operands */
+    IEEE_STAGE_ELEMENTS = 2 * IEEE_DEPTH * IEEE_LINE, /* of both operands */
+    IEEE_STAGES = 2
 };
 
 /* A *thin* product has few rows or few columns, which are its *vectors*. */
@@ -38,7 +39,7 @@ struct ieee_product_job {
     uint32_t adds;                     /* to what C holds */
     uint32_t is_aligned;               /* each row of C starts at a multiple of 16 bytes */
     uint32_t first_term, launch_terms; /* the part of each range that this launch takes */
-    uint32_t unused;
+    uint32_t stages;                   /* IEEE_STAGES, or 1 if they do not fit */
 };
 
 /* Adds the products (ranges, elements) of the first input in order in double, and rounds once. */

@@ -65,16 +65,20 @@ static struct ieee_product_job job_of(const struct nn_device_product *product)
 }
 
 /* Of as many of the matrices from `first` on as a grid can have. */
-static struct launch launch_of(const struct nn_device_product *product, struct ieee_product_job job,
+static struct launch launch_of(const struct nn_device *device,
+                               const struct nn_device_product *product, struct ieee_product_job job,
                                uint64_t first)
 {
     const bool is_thin = size_min(job.rows, job.cols) <= IEEE_THIN_VECTORS_MAX;
+    const uint32_t stage_floats =
+        (uint32_t)(IEEE_STAGE_ELEMENTS * item_of(product) / sizeof(float));
+    const uint32_t stages = driver_stages(device, IEEE_STAGES, stage_floats);
     struct launch launch = {
         .grid = {job.row_tiles * (uint32_t)div_ceil(job.cols, IEEE_SIDE),
                  (uint32_t)size_min(product->count - first, KERNEL_GRID_SIDE_MAX),
                  (uint32_t)div_ceil(job.terms, job.range_terms)},
         .threads = IEEE_THREADS,
-        .shared_floats = (uint32_t)(IEEE_SHARED_ELEMENTS * item_of(product) / sizeof(float)),
+        .shared_floats = stages * stage_floats,
         .job_len = sizeof job};
 
     if (is_thin) {
@@ -84,6 +88,7 @@ static struct launch launch_of(const struct nn_device_product *product, struct i
     }
     snprintf(launch.kernel, sizeof launch.kernel, "ieee_%s_f%d", is_thin ? "thin" : "product",
              product->f64 ? 64 : 32);
+    job.stages = stages;
     job.a.at += first * job.a.matrix;
     job.b.at += first * job.b.matrix;
     job.c_at += first * product->m * product->n;
@@ -99,7 +104,7 @@ int nn_lane_multiply(struct nn_lane *lane, const struct nn_device_product *produ
     int err = NN_OK;
 
     for (; first < product->count && err == 0; first += KERNEL_GRID_SIDE_MAX) {
-        struct launch launch = launch_of(product, job_of(product), first);
+        struct launch launch = launch_of(queue, product, job_of(product), first);
 
         launch.inputs[0] = memories[0];
         launch.inputs[1] = memories[1];
@@ -139,7 +144,7 @@ static int queue_ranges(struct nn_device *queue, const struct nn_foreign_product
         job.launch_terms = (uint32_t)size_min(step, job.range_terms - term);
         job.adds = term > 0;
         for (uint64_t first = 0; first < shape->count && err == 0; first += KERNEL_GRID_SIDE_MAX) {
-            const struct launch launch = launch_of(shape, job, first);
+            const struct launch launch = launch_of(queue, shape, job, first);
 
             err = queue->driver->launch_foreign(queue, &places, &launch);
         }
