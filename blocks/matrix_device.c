@@ -112,27 +112,23 @@ static int prove_works(struct matrix_device *device, struct nn_error *error)
     static int (*const prove[WORKS])(struct nn_lane *, struct nn_error *) = {
         [WORK_PRODUCTS] = nn_lane_prove_products, [WORK_SEARCHES] = nn_screen_prove};
     const struct nn_lane_config config = {.spared_len = device->spared_len};
-    const struct proof *last = NULL;
-    bool has_passed = false;
+    int err = 0;
 
-    for (enum work work = 0; work < WORKS; work++) {
+    for (enum work work = 0; work < WORKS && err == 0; work++) {
         struct proof *proof = &device->proofs[work];
         struct nn_lane *lane = NULL;
-        const int err = nn_lane_open(&lane, device->chosen.device, config, error);
 
+        err = nn_lane_open(&lane, device->chosen.device, config, error);
         if (err < 0)
             return err;
-        proof->status = prove[work](lane, &proof->error);
+        proof->status = prove[work](lane, error);
+        proof->error = *error;
         nn_lane_free(lane);
-        has_passed |= proof->status == 0;
-        last = proof;
-        if (proof->status == NN_ENOMEM)
-            break;
+        err = proof->status == NN_ENOMEM ? NN_ENOMEM : 0; /* a full card has failed neither */
     }
-    if (has_passed && last->status != NN_ENOMEM)
-        return 0;
-    *error = last->error;
-    return last->status;
+    return err == 0 && device->proofs[WORK_PRODUCTS].status < 0
+               ? device->proofs[WORK_SEARCHES].status
+               : err;
 }
 
 /* The panels leave a quarter of the process's budget to the lanes. */

@@ -64,10 +64,9 @@ int context_join(struct nn_device *device, uint32_t idx)
     struct device_context **place = find(device->driver, idx);
     const int err = *place ? NN_OK : open_context(device, idx, place);
 
-    if (err == 0) {
-        device->context = *place;
+    device->context = *place;
+    if (device->context)
         device->context->users++;
-    }
     pthread_mutex_unlock(&lock);
     return err;
 }
