@@ -133,6 +133,11 @@ if(NN_HAS_PTX)
   gradwire_label("slow;long" gpu_ptx_every_kernel gpu_ptx_subnormals)
   set_property(TEST gpu_ptx_every_kernel gpu_ptx_subnormals PROPERTY REQUIRED_FILES
     $<TARGET_FILE:compare_backends> $<TARGET_FILE:test_ordered_product>)
+  if(NOT GRADWIRE_SANITIZE)
+    gradwire_script_test(NAME gpu_ptx_tensors TIMEOUT 300 LABELS e2e integration
+      COMMAND tests/python/with-torch -B tests/gpu/interpreted.py tensors)
+    gradwire_use_stand_in(gpu_ptx_tensors ONLY)
+  endif()
 endif()
 
 add_executable(instant_coordinator instant_coordinator.c ${PROJECT_SOURCE_DIR}/coordinator/cmd/main.c)

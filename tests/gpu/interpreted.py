@@ -15,7 +15,7 @@ from pathlib import Path
 import numpy as np
 
 sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "devices"))
-from products import LONG_INNER, Array, e2e, main, numbers, ordered, same  # noqa: E402
+from products import Array, e2e, main, numbers, ordered, same  # noqa: E402
 
 COORDINATOR = e2e.BIN / "gradwire-coordinator"
 COMPARE = (e2e.BIN.parent / "bin-tests/compare_backends", "--device", "cuda")
@@ -26,6 +26,7 @@ SEEDS = 77  # These reach every layer; see tests/backends/CMakeLists.txt.
 TILE_NETWORKS = ("--list", "networks", "--seed", 5, "--seeds", 2)
 TINY_NETWORK = ("--list", "networks", "--seed", 7)
 KEEPS_SUBNORMALS, FLUSHES_SUBNORMALS = 2, 3
+ONLY_FOR_TENSORS = ("ieee_total_f32", "ieee_total_f64")
 
 
 def run(*words: object, cwd: Path | None = None, code: int = 0, **settings: int) -> str:
@@ -112,13 +113,21 @@ def every_kernel() -> None:
         interpret(*COMPARE, *TILE_NETWORKS, processors=1),
         interpret(ORDERED_PRODUCT),
     ]
-    for dtype in "f4", "f8":  # These have several inner ranges.
-        outputs.append(multiply(numbers(20, LONG_INNER, dtype=dtype), numbers(LONG_INNER, 30, dtype=dtype)))
     with folder_with_rows() as folder:
         outputs.append(interpret(COORDINATOR, *SEARCH, "-o", "out.npz", "--device", "gpu", cwd=folder))
     runs = counts_by_kernel("".join(outputs), "runs")
-    missed = [kernel for kernel, count in runs.items() if count == 0 and not kernel.startswith("test_")]
+    missed = [
+        kernel for kernel, count in runs.items() if count == 0 and not kernel.startswith(("test_", *ONLY_FOR_TENSORS))
+    ]
     assert runs and not missed, f"no case has run {missed}"
+
+
+def tensors() -> None:
+    """This case needs PyTorch."""
+    runs = counts_by_kernel(
+        interpret(sys.executable, "-B", Path(__file__).parents[1] / "devices/products.py", "tensors"), "runs"
+    )
+    assert all(runs[kernel] for kernel in ONLY_FOR_TENSORS), runs
 
 
 def subnormals() -> None:
@@ -134,4 +143,4 @@ def subnormals() -> None:
 
 
 if __name__ == "__main__":
-    main(search, product, mutants, every_kernel, subnormals)
+    main(search, product, mutants, every_kernel, tensors, subnormals)

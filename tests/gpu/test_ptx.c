@@ -3,7 +3,8 @@
  * usage: test_ptx PTXAS [PREFIX]
  *
  * NVIDIA's assembler must accept each module that libnn embeds, or those whose names have this
- * prefix, and must keep its values in registers.
+ * prefix, and must keep its values in registers.  With GRADWIRE_ALLOW_SPILLS, a spill is only
+ * shown.
  */
 #define _POSIX_C_SOURCE 200809L
 #include "nn/src/gpu/drivers/kernel_table.h"
@@ -16,8 +17,8 @@ static bool assembles(const char *ptxas, const char *architecture, const char *p
 {
     char command[4096];
 
-    snprintf(command, sizeof command, "'%s' -arch=%s --warn-on-spills -Werror -o /dev/null -",
-             ptxas, architecture);
+    snprintf(command, sizeof command, "'%s' -arch=%s --warn-on-spills %s -o /dev/null -", ptxas,
+             architecture, getenv("GRADWIRE_ALLOW_SPILLS") ? "" : "-Werror");
     FILE *input = popen(command, "w");
     if (!input)
         return false;

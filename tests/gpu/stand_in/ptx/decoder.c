@@ -128,10 +128,11 @@ static bool match_pattern(struct instruction *in, const char *pattern)
 
 void decode_instruction(struct instruction *in, const char *shape)
 {
-    static const struct opcode *const tables[] = {control_opcodes, integer_opcodes, float_opcodes,
-                                                  memory_opcodes,  copy_opcodes,    matrix_opcodes};
+    static const struct opcode *const tables[] = {
+        control_opcodes, integer_opcodes, float_opcodes, memory_opcodes,
+        copy_opcodes,    matrix_opcodes,  NULL};
 
-    for (size_t i = 0; i < sizeof tables / sizeof *tables; i++) {
+    for (size_t i = 0; tables[i]; i++) {
         for (const struct opcode *opcode = tables[i]; opcode->pattern; opcode++) {
             if (*opcode->pattern != *in->mnemonic.start || strcmp(opcode->shape, shape) != 0)
                 continue;

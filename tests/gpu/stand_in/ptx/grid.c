@@ -169,7 +169,7 @@ static struct progress start_warp(struct warp *warp, uint32_t thread_count)
 static void run_block(const struct block *block, uint32_t thread_count)
 {
     const uint32_t count = (thread_count + LANES - 1) / LANES;
-    struct progress progress[WARPS_MAX];
+    struct progress progress[WARPS_MAX] = {0};
 
     guarded_poison(block->shared);
     for (uint32_t i = 0; i < count; i++)

@@ -63,7 +63,7 @@ static uint64_t field_of(struct type type, uint64_t a, uint8_t position, uint8_t
 {
     const struct type field = {type.kind, len < type.bits ? len : type.bits};
 
-    return len == 0 ? 0 : extend(field, shifted_right(type, a, position));
+    return field.bits == 0 ? 0 : extend(field, shifted_right(type, a, position));
 }
 
 static uint64_t pair_of(uint64_t low, uint64_t high)

@@ -51,7 +51,7 @@ static void load_matrices(struct warp *warp, const struct instruction *in, bool 
 {
     enum { ORDER = 8 };
     const uint32_t count = in->operand_count - 1;
-    uint16_t rows[LANES][ORDER];
+    uint16_t rows[LANES][ORDER] = {{0}};
 
     check_whole(warp, in);
     for (uint32_t lane = 0; lane < count * ORDER; lane++) {
