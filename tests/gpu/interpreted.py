@@ -102,8 +102,8 @@ def mutants() -> None:
             mutant = folder / mutate.__name__
             mutant.write_bytes(content)
             mutant.chmod(0o700)
-            output = run(mutant, *SEARCH, "-o", "out.npz", "--device", "gpu", cwd=folder, code=3, ptx=1)
-            assert "the CPU's results" in output, output
+            output = run(mutant, *SEARCH, "-o", "out.npz", "--device", "gpu", cwd=folder, ptx=1)
+            assert "does not give the CPU's results in a search" in output, output
 
 
 def every_kernel() -> None:
@@ -138,8 +138,8 @@ def subnormals() -> None:
     with tempfile.TemporaryDirectory() as name:
         np.save(Path(name, "a.npy"), numbers(2, 2))
         words = ("matmul", "a.npy", "a.npy", "-o", "c.npy", *HERE, "--device", "gpu")
-        output = run(COORDINATOR, *words, cwd=Path(name), code=3, wrong_bits=FLUSHES_SUBNORMALS)
-        assert "the CPU's results" in output, output
+        output = run(COORDINATOR, *words, cwd=Path(name), wrong_bits=FLUSHES_SUBNORMALS)
+        assert "does not give the CPU's results in a matrix product" in output, output
 
 
 if __name__ == "__main__":

@@ -51,10 +51,14 @@ def _run(program: str, *words: object, real_launches: int) -> subprocess.Complet
     return subprocess.run([path, *arguments], env=environment, capture_output=True, text=True, check=False)
 
 
+def _has_used_card(done: subprocess.CompletedProcess[str]) -> bool:
+    return done.returncode == 0 and "CPU instead" not in done.stderr
+
+
 def _line(done: subprocess.CompletedProcess[str], start: str) -> Counts:
     """Returns the counts in the line of stderr that begins like this."""
     found = re.search(rf"^{start}.*", done.stderr, re.MULTILINE)
-    if done.returncode or not found or "CPU instead" in done.stderr:
+    if not found or not _has_used_card(done):
         sys.exit(f"{done.args} has failed, or has not used the card:\n{done.stderr.rstrip()}")
     return _parse(found[0])
 
@@ -92,7 +96,7 @@ def files(race: Race, order: int) -> None:
     for name, matrix in zip("ab", product_races.matrices(race, order, 2), strict=True):
         np.save(race.directory / f"large-{name}.npy", matrix)
         np.save(race.directory / f"tiny-{name}.npy", matrix[:1, :1])
-    proof_launches = next(count for count in range(_PROOF_LAUNCHES_MAX) if multiply("tiny", count).returncode == 0)
+    proof_launches = next(count for count in range(_PROOF_LAUNCHES_MAX) if _has_used_card(multiply("tiny", count)))
     _report(race, "the command", _line(multiply("large", proof_launches), "launches="))
 
 
