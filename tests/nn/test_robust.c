@@ -185,6 +185,17 @@ START_TEST(robust__a_wide_table_has_the_same_inputs_by_rows)
 }
 END_TEST
 
+START_TEST(robust__plain_numbers_have_the_same_inputs_by_rows)
+{
+    struct nn_schema *schema =
+        fit("a,b,y\n1,10,0\n2,20,1\n3,30,2\n4,40,3\n5,50,4\n", (struct nn_robust){.bins = 0});
+
+    /* Only the first and the last row are ordinary throughout. */
+    EXPECT(schema, "a,b\n5,20\n,20\n2,1000\n3,30\n", 1.349, -1.349 / 2);
+    nn_schema_free(schema);
+}
+END_TEST
+
 START_TEST(robust__constant_columns_have_no_effect)
 {
     char text[1024] = "same,nearly,kind,y\n";
@@ -611,6 +622,7 @@ int main(void)
 {
     const TTest *const tests[] = {robust__numbers_are_scaled_binned_and_limited,
                                   robust__a_wide_table_has_the_same_inputs_by_rows,
+                                  robust__plain_numbers_have_the_same_inputs_by_rows,
                                   robust__constant_columns_have_no_effect,
                                   robust__logarithms_are_undone_and_never_negative,
                                   robust__frequent_categories_and_words_get_inputs,

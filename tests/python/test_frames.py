@@ -56,6 +56,16 @@ class FrameTest(unittest.TestCase):
                 np.testing.assert_array_equal(estimator.model_.predict_proba(given), expected)
             np.testing.assert_array_equal(estimator.model_.predict_proba(new_rows[8:9]), expected[8:9])
 
+    def test_rows_that_are_copied_whole_get_the_bits_of_single_cells(self):
+        x = np.random.default_rng(2).standard_t(5, size=(200, 70)).astype(np.float32)
+        model = Classifier(epochs=1).fit(x, x[:, 0] > 0).model_
+        x[::7, 3], x[::11, 69] = np.nan, np.inf
+        # Reversed columns are reordered cell by cell, and a column of text rules out reading whole rows.
+        by_cells = pd.DataFrame(x).add_prefix("x").iloc[:, ::-1].assign(extra="a")
+        expected = model.predict_proba(by_cells)
+        for given in x, np.asfortranarray(x), x.astype(np.float64):
+            np.testing.assert_array_equal(model.predict_proba(given), expected)
+
     def test_columns_are_matched_by_name(self):
         model, rebuilt = new(), new()
         with warnings.catch_warnings(action="error"):

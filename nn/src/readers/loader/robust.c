@@ -497,10 +497,12 @@ struct window_row {
     int32_t below[WINDOW_FIELDS]; /* what bins_below gives for them */
 };
 
-/* The compiler vectorizes this. */
-static void scale_ordinary(const struct window *window, const float *fields,
+/* Returns whether all values are ordinary.  The compiler vectorizes this. */
+static bool scale_ordinary(const struct window *window, const float *fields,
                            struct window_row *restrict row)
 {
+    uint32_t ordinary_count = 0;
+
     for (size_t i = 0; i < window->count; i++) {
         const float value = fields[i];
         const float z = (float)(((double)value - window->mean[i]) / window->deviation[i]);
@@ -510,7 +512,9 @@ static void scale_ordinary(const struct window *window, const float *fields,
 
         row->values[i] = is_ordinary ? value : NAN;
         row->inputs[i] = z + 0.0f; /* a sample has no -0 */
+        ordinary_count += is_ordinary;
     }
+    return ordinary_count == window->count;
 }
 
 static void count_bins_below(const struct window *window, struct window_row *row)
@@ -535,13 +539,18 @@ __attribute__((flatten)) static void encode_window(const struct nn_dataset *data
                                                    const float *samples, size_t count, float *out)
 {
     const bool has_bins = window->knot_rows > 0;
+    const bool has_one_input_each =
+        window->starts[window->count] - window->starts[0] == window->count;
     struct window_row row = {.values = {0}};
 
     for (size_t idx = 0; idx < count; idx++) {
         const float *fields = samples + idx * data->inputs + window->fields[0].at;
         float *sample = out + idx * data->expanded, *end = sample + data->expanded;
 
-        scale_ordinary(window, fields, &row);
+        if (scale_ordinary(window, fields, &row) && has_one_input_each) {
+            memcpy(sample + window->starts[0], row.inputs, window->count * sizeof *sample);
+            continue;
+        }
         if (has_bins)
             count_bins_below(window, &row);
         for (size_t i = 0; i < window->count; i++) {

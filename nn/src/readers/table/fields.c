@@ -407,16 +407,33 @@ static int read_unparsed(struct nn_dataset *data, const struct frame *frame,
     return err;
 }
 
+/* Whether the fields are neighbouring columns of the frame, in the same order. */
+static bool is_one_stretch(const struct selection *selection, const struct layout *layout)
+{
+    for (size_t i = 0; i < layout->count; i++) {
+        if (layout->fields[i].at != i ||
+            selection->features[i].column != selection->features[0].column + i)
+            return false;
+    }
+    return layout->count > 0;
+}
+
 static int fill(struct nn_dataset *data, const struct frame *frame,
                 const struct selection *selection, const struct layout *layout)
 {
+    const bool copies_rows = is_one_stretch(selection, layout);
     bool has_unparsed = false;
 
     for (size_t row = 0; row < frame->rows; row++) {
-        for (size_t i = 0; i < layout->count; i++) {
-            dataset_floats(data)[row * data->inputs + layout->fields[i].at] =
-                frame->cells[row * frame->width + selection->features[i].column];
+        const float *cells = frame->cells + row * frame->width;
+        float *sample = dataset_floats(data) + row * data->inputs;
+
+        if (copies_rows) {
+            memcpy(sample, cells + selection->features[0].column, layout->count * sizeof *sample);
+            continue;
         }
+        for (size_t i = 0; i < layout->count; i++)
+            sample[layout->fields[i].at] = cells[selection->features[i].column];
     }
     for (size_t i = 0; i < layout->count; i++)
         has_unparsed |= !is_parsed(&selection->features[i]);

@@ -39,6 +39,7 @@ struct pass {
     bool has_inner_note;                    /* other rows follow that one */
     bool has_error_in_guess;                /* a column with `as_text` has an error cell */
     bool has_markers;                       /* a number may stand for a missing value */
+    bool is_all_direct;                     /* every column is, and no number is a marker */
     struct csv csv;
 };
 
@@ -468,6 +469,13 @@ static size_t take_numbers(const struct frame *frame, const struct record *recor
     return idx;
 }
 
+/* take_numbers for a whole row, if pass.is_all_direct.  false: a cell needs its text. */
+static bool take_row(const struct frame *frame, const struct record *record, float *row)
+{
+    nn_numbers_row(&frame->origin.numbers, row_of(record), row);
+    return nn_all_finite(row, frame->width);
+}
+
 /* Adds what take_numbers has left uncounted. */
 static void count_direct_numbers(struct frame *frame, struct pass *pass, size_t idx)
 {
@@ -501,7 +509,10 @@ static int parse_row(struct frame *frame, struct pass *pass, const struct record
                                : separator[1] == ' ' ? "whitespace"
                                                      : separator);
     }
-    for (size_t i = 0; !err && i < frame->width; i++) {
+    const bool is_taken =
+        !err && pass->is_all_direct && take_row(frame, record, &frame->cells[row * frame->width]);
+
+    for (size_t i = 0; !err && !is_taken && i < frame->width; i++) {
         float *cells = &frame->cells[row * frame->width];
 
         i = frame->body.numbers ? take_numbers(frame, record, i, cells)
@@ -573,6 +584,8 @@ static void begin_pass(struct frame *frame, struct pass *pass)
     const char *markers = frame->load->options->csv.missing;
 
     *pass = (struct pass){.csv = frame->body, .has_markers = markers && *markers};
+    pass->is_all_direct = frame->body.numbers && frame->origin.numbers.marker_count == 0 &&
+                          frame->origin.numbers.count == frame->width;
     frame->rows = 0;
     for (size_t i = 0; i < frame->width; i++) {
         struct frame_column *column = &frame->columns[i];
@@ -582,6 +595,7 @@ static void begin_pass(struct frame *frame, struct pass *pass)
             clear_counts(column->as_text);
         frame->is_direct[i] = numbers_has(&frame->origin.numbers, i) &&
                               (column->type == COLUMN_AUTO || column->type == COLUMN_NUMBER);
+        pass->is_all_direct &= frame->is_direct[i];
     }
 }
 

@@ -169,6 +169,19 @@ void nn_numbers_close(struct numbers *numbers)
     *numbers = (struct numbers){.values = NULL};
 }
 
+void nn_numbers_row(const struct numbers *numbers, size_t row, float *out)
+{
+    const struct numbers copy = *numbers; /* it stays in registers */
+
+    assert(copy.count == copy.width);
+    if (!copy.is_f64 && copy.column_step == 1) {
+        memcpy(out, copy.values + row * copy.row_step * sizeof *out, copy.count * sizeof *out);
+        return;
+    }
+    for (size_t i = 0; i < copy.count; i++)
+        out[i] = (float)numbers_at(&copy, row, i);
+}
+
 /* Writes the fewest digits that give the same double. */
 static void write_shortest(double value, char out[NUMBER_TEXT_MAX])
 {

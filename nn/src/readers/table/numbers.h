@@ -74,6 +74,9 @@ static inline double numbers_at(const struct numbers *numbers, size_t row, size_
     return (double)narrow;
 }
 
+/* Rounds a row to float.  All columns must be numeric. */
+void nn_numbers_row(const struct numbers *numbers, size_t row, float *out);
+
 /* Whether the text of this value could be one of the markers. */
 static inline bool numbers_may_be_marker(const struct numbers *numbers, double value)
 {
