@@ -20,6 +20,9 @@ enum {
     FINE_BINS_ROWS_MIN = 1000,
     COARSE_BINS = 8,
     BINNED_COLUMNS_MAX = 100,
+    CLASSIFICATION_BINS_MAX = 64, /* of all columns together */
+    REGRESSION_BINS_MAX = 256,
+    BINS_MIN = 2, /* one bin would only repeat its column */
     USE_MAX = 160
 };
 
@@ -130,6 +133,30 @@ static bool wants_bins(const struct choice *choice)
 {
     return choice->profile->rows >= BINNED_ROWS_MIN &&
            choice->profile->count <= BINNED_COLUMNS_MAX && choice->column->distinct > 2;
+}
+
+static bool is_regression(const struct choice *choice)
+{
+    return choice->data->train.target[0] && !init_columns_are_labels(choice->profile);
+}
+
+/* Many bins make a model slow and let it overfit, so the columns share a budget.  A regression
+ * more often gains from them than a classification.  docs/benchmarks/training.md has the
+ * comparison. */
+static void share_bins(const struct choice *choice)
+{
+    struct config_encoding *encoding = &choice->data->encoding;
+    const uint32_t budget = is_regression(choice) ? REGRESSION_BINS_MAX : CLASSIFICATION_BINS_MAX;
+    uint32_t columns = 0;
+
+    if (is_given(choice, "binned") || is_given(choice, "bins"))
+        return;
+    for (const char *at = encoding->binned; *at; at++)
+        columns += *at == '\n';
+    if (columns * BINS_MIN > budget)
+        encoding->binned[0] = '\0';
+    else if (columns * encoding->bins > budget)
+        encoding->bins = budget / columns;
 }
 
 static bool has_gaps(const struct choice *choice)
@@ -260,7 +287,7 @@ static void choose_use(struct choice *choice)
     const struct config_data *data = choice->data;
 
     if (choice->column->is_answer) {
-        const bool is_target = data->train.target[0] && !init_columns_are_labels(choice->profile);
+        const bool is_target = is_regression(choice);
 
         say(choice, is_target ? "target" : "label");
         if (is_target)
@@ -329,6 +356,7 @@ int init_columns_choose(const struct args *args, struct config_data *data,
         else
             hidden++;
     }
+    share_bins(&choice);
     if (hidden > 0)
         printf("  ... and %zu more features\n", hidden);
     const struct init_choices choices = {.data = data,

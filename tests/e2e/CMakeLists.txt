@@ -335,7 +335,8 @@ endforeach()
 gradwire_script_test(NAME e2e_table_formats_workbooks TIMEOUT 180 LABELS e2e integration
   COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/table_formats.py workbooks)
 
-foreach(case constants_and_ranges gaps_and_sentinels dates_and_amounts codes_and_words labels guesses on_nodes)
+foreach(case constants_and_ranges gaps_and_sentinels dates_and_amounts codes_and_words labels guesses shared_bins
+  on_nodes)
   gradwire_script_test(NAME e2e_columns_${case} TIMEOUT 180 LABELS e2e
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/columns.py ${case})
 endforeach()

@@ -218,6 +218,21 @@ def guesses():
     assert "data.csv.header does not apply" in init("csv.header=false").stderr
 
 
+def shared_bins():
+    def chosen(count, option, setting=""):
+        columns = {f"x{i}": noise(1000) for i in range(count)} | {"flag": RNG.integers(0, 2, 1000)}
+        columns["y"] = noise(1000) if option == "--target" else RNG.integers(0, 3, 1000)
+        run("init", write("t.csv", columns), option, "y", *(("--set", f"data.columns.{setting}") if setting else ()))
+        line = next(line for line in pathlib.Path("run.json").read_text().splitlines() if '"columns"' in line)
+        written = json.loads(line.partition(":")[2].rstrip(","))
+        return len(written.get("binned", [])), written.get("bins")
+
+    assert [chosen(count, "--label") for count in (3, 5, 32, 33)] == [(3, 16), (5, 12), (32, 2), (0, None)]
+    assert chosen(33, "--target") == (33, 7)
+    assert chosen(33, "--label", "bins=5") == (33, 5)
+    assert chosen(33, "--label", "binned=x0,x1,x2,x3,x4") == (5, 16)
+
+
 def mixed_table(count, shift=0):
     dose, day = noise(count), RNG.integers(0, 700, count)
     return {"dose": np.where(RNG.random(count) < 0.1, -999, shift + dose),
@@ -258,4 +273,5 @@ def on_nodes():
 
 if __name__ == "__main__":
     main({case.__name__: in_new_directory(case) for case in (
-        constants_and_ranges, gaps_and_sentinels, dates_and_amounts, codes_and_words, labels, guesses, on_nodes)})
+        constants_and_ranges, gaps_and_sentinels, dates_and_amounts, codes_and_words, labels, guesses, shared_bins,
+        on_nodes)})
