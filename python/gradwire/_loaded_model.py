@@ -136,6 +136,21 @@ def _free(handle: c_void_p, devices: dict[str | None, c_void_p], pid: int) -> No
         _api().gradwire_compute_model_free(handle)
 
 
+def _with_usual_names(report: bytes, config_path: bytes, weights_path: bytes | None = None) -> bytes:
+    for path, name in (config_path, "config.json"), (weights_path, "model.safetensors"):
+        if path:
+            report = report.replace(path + b":", bytes(_DIRECTORY / name) + b":")
+    return report
+
+
+def check_layers(config: Json) -> None:
+    """Raises InputError unless its model can be built."""
+    report = _Report()
+    with _path_of(to_json(config).encode()) as path:
+        code = _api().gradwire_compute_model_open(None, path, None, None, report)
+    _notes(code, _with_usual_names(report.value, path))
+
+
 class LoadedModel:
     """Threads may share it, but the child of a fork needs its own."""
 
@@ -147,10 +162,7 @@ class LoadedModel:
         if code == 0:
             finalizer = weakref.finalize(self, _free, self._handle, self._devices, os.getpid())
             finalizer.atexit = False  # A daemon thread may still use it.
-        text = report.value
-        for path, name in (config_path, "config.json"), (weights_path, "model.safetensors"):
-            text = text.replace(path + b":", bytes(_DIRECTORY / name) + b":")
-        self._notes = _notes(code, text)
+        self._notes = _notes(code, _with_usual_names(report.value, config_path, weights_path))
         self.answer_count: int = shape.answer_count
         self.score_count: int = shape.score_count
         self.has_classes: bool = shape.has_classes

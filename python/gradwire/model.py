@@ -17,6 +17,7 @@ from . import _cards, _data, _labels, _safetensors, _tables
 from ._coordinator import FilePath, Json, call, sets, to_json, write_config
 from ._data import Data
 from ._frames import LAYOUT, Frame, is_frame, was_frame
+from ._loaded_model import check_layers
 from ._model_migration import FORMAT, upgraded
 from ._predictions import Predictor, Trained, check_options
 from ._scratch import SCRATCH, keep, remove_with, scratch_prefix
@@ -98,7 +99,7 @@ class Model:
         self._model |= {} if math is None else {"math": math}  # an older run has its own default
         answers = "labels" if _data.has_classes(loss, None) else "targets"
         self._data = _data.without_files({"train": {"images": "", answers: ""}})
-        self.plan()
+        check_layers({"model": self._model, "data": self._data})
 
     def __getstate__(self) -> object:
         """A copy or a pickle can resume an interrupted fit, so its checkpoint must outlive this model."""
@@ -366,7 +367,7 @@ class Model:
 
     @classmethod
     def _unchecked(cls, path: FilePath) -> Self:
-        """`load` without the process that checks the layers."""
+        """`load` without the check of the layers."""
         return cls.__new__(cls)._take(path)
 
     @classmethod

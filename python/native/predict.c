@@ -30,8 +30,11 @@ static int load(void *context, char report[COMPUTE_REPORT_MAX])
     const struct setup *setup = &model->loaded.setup;
     struct nn_error error = {.key = ""};
 
-    if (loaded_model_read_config(&model->loaded, loading->config, &error) < 0 ||
-        loaded_model_read_weights(&model->loaded, loading->weights, compute_memory(), &error) < 0)
+    if (loaded_model_read_config(&model->loaded, loading->config, &error) < 0)
+        return compute_fail(EXIT_USAGE, error.text, report);
+    if (!loading->weights)
+        return EXIT_DONE;
+    if (loaded_model_read_weights(&model->loaded, loading->weights, compute_memory(), &error) < 0)
         return compute_fail(EXIT_USAGE, error.text, report);
     if (prediction_has_classes(setup) && prediction_width(setup) > PREDICTION_CLASSES_MAX)
         return compute_fail(EXIT_USAGE, "float32 cannot number so many classes", report);
@@ -54,7 +57,7 @@ int gradwire_compute_model_open(struct compute_model **out, const char *config, 
     const int code =
         compute_as_command(model, load, &(struct loading){model, config, weights}, report);
 
-    if (code != EXIT_DONE) {
+    if (code != EXIT_DONE || !weights) {
         gradwire_compute_model_free(model);
         return code;
     }

@@ -50,7 +50,8 @@ struct compute_samples {
     uint32_t cpu_group;    /* without a limit, a long call divides the CPUs with this group */
 };
 
-/* Reads a configuration and its weights. */
+/* Reads a configuration and its weights.  Without `weights`, it only checks the configuration, and
+ * leaves `out` and `shape` as they are. */
 COMPUTE_EXPORT int gradwire_compute_model_open(struct compute_model **out, const char *config,
                                                const char *weights,
                                                struct compute_model_shape *shape,
