@@ -19,6 +19,7 @@ from ._addresses import Address, address_text
 from ._daemon_call import DaemonCall
 from ._keys import KeyFile, key_path
 from ._native import library
+from ._readiness import Readiness
 from ._waiting import SLICE_S, call_interruptibly, current_interrupt, handles_signals, slices, wait_in_cleanup
 from .errors import Error, InputError, PeerError, Timeout
 
@@ -59,6 +60,8 @@ _REFUSAL_LOG_S = 600  # a machine that keeps trying a wrong key is logged once i
 _REFUSAL_CHECK_S = 1  # a refused peer does not make a listener readable
 _REFUSALS_PER_CHECK = 16  # as many as librdt keeps; without a limit, a flood of them would hold up `accept`
 _DIAL_TCP_S = 8  # each attempt also opens a new stream, perhaps through a congested tunnel
+_YIELD_INTERVAL_S = 0.001  # a peer that is always ready must not starve the other tasks for longer
+_NO_WAIT, _ONE_SLICE = c_uint64(0), c_uint64(round(SLICE_S * 1e9))
 
 
 # Given no source, it returns uninitialized bytes, which their creator may fill before anyone else sees them.
@@ -409,6 +412,12 @@ async def _call_async(call: Callable[[], _Result]) -> _Result:
         return await asyncio.wrap_future(outcome)
 
 
+class _NextYield(threading.local):
+    """From this time on, a task of this thread must let the others run before it makes a call."""
+
+    time = -math.inf
+
+
 class _Handle:
     """A C object that several threads may use, and that is freed only when none does."""
 
@@ -420,6 +429,8 @@ class _Handle:
         self._users: set[object] = set()
         self._changed = threading.Condition()
         self._on_close = Interrupt()
+        self._readable, self._writable = Readiness(), Readiness(writing=True)
+        self.next_yield = _NextYield()
 
     def __reduce__(self) -> NoReturn:
         raise InputError("an endpoint or listener cannot be passed to a different process; create a new one there")
@@ -430,7 +441,7 @@ class _Handle:
 
     def _borrow(self, user: object) -> c_void_p:
         """It takes no lock, which Ctrl-C could leave held. A close sets `closed` before it looks for users."""
-        if self.is_inherited:
+        if self._pid != os.getpid():
             raise Error("an endpoint cannot be used in a forked child; create a new one there")
         self._users.add(user)
         if self.closed:
@@ -454,41 +465,48 @@ class _Handle:
     def call_once(self, name: str, *arguments: object) -> int:
         user = object()
         try:  # not `with self.borrowed()`, whose cleanup Ctrl-C can skip
-            return int(_function(name)(self._borrow(user), *arguments))
+            status: int = getattr(library("rdt"), "rdt_" + name)(self._borrow(user), *arguments)
+            return status
         finally:
             self._users.discard(user)
-            self._wake_closer()
+            if self.closed:
+                self._wake_closer()
 
     def fileno(self, getter: str) -> int:
         descriptor = self.call_once(getter)
         _check(descriptor, "open a descriptor")
         return descriptor
 
+    def _copy_fileno(self, getter: str) -> int:
+        with self.borrowed():
+            return os.dup(self.fileno(getter))
+
+    async def let_others_run(self) -> None:
+        import asyncio
+
+        await asyncio.sleep(0)
+        self.next_yield.time = time.monotonic() + _YIELD_INTERVAL_S
+
+    async def wait(self, getter: str, *, writing: bool = False, timeout: float | None = None) -> None:
+        """Waits until the descriptor may be ready."""
+        await (self._writable if writing else self._readable).wait(lambda: self._copy_fileno(getter), timeout)
+        self.next_yield.time = time.monotonic() + _YIELD_INTERVAL_S
+
     async def retry_when_ready(self, getter: str, attempt: Callable[[], _Result], *, writing: bool = False,
                                interval_s: float | None = None) -> _Result:
         """Repeats `attempt` until it raises no `Timeout`. Nothing is awaited after that, so no result is lost."""
-        import asyncio
-
-        await asyncio.sleep(0)  # a peer that is always ready must not starve the other tasks
-        loop, ready = asyncio.get_running_loop(), asyncio.Event()
-        add, remove = (loop.add_writer, loop.remove_writer) if writing else (loop.add_reader, loop.remove_reader)
+        if time.monotonic() >= self.next_yield.time:
+            await self.let_others_run()
         while True:
             with contextlib.suppress(Timeout):
                 return attempt()
-            ready.clear()
-            with contextlib.ExitStack() as cleanup:
-                # A loop has one callback for each descriptor, and never reports one that was closed. With a copy for
-                # each wait, tasks can share the object, and its close wakes them.
-                with self.borrowed():
-                    copy = os.dup(self.fileno(getter))
-                cleanup.callback(os.close, copy)
-                add(copy, ready.set)
-                cleanup.callback(remove, copy)
-                if interval_s is not None:
-                    cleanup.callback(loop.call_later(interval_s, ready.set).cancel)
-                await ready.wait()
+            await self.wait(getter, writing=writing, timeout=interval_s)
 
     def call(self, name: str, timeout: float | None, *arguments: object) -> int:
+        if timeout == 0:
+            return self.call_once(name, *arguments, _NO_WAIT)
+        if timeout is None and (status := self.call_once(name, *arguments, _ONE_SLICE)) != _ETIMEDOUT:
+            return status
         start = time.monotonic()
         for wait_s in slices(timeout):
             status = self.call_once(name, *arguments, _nanoseconds(wait_s))
@@ -635,24 +653,35 @@ class Endpoint:
 
     def send(self, message: bytes | bytearray | memoryview, timeout: float | None = None) -> None:
         """Queues one message, waiting while the queue is full."""
-        with memoryview(message) as view:
-            data: bytes | c_void_p
-            if isinstance(message, bytes):
-                data = message
-            elif view.c_contiguous and not view.readonly and view.nbytes > 0:
-                data = c_void_p(ctypes.addressof(ctypes.c_char.from_buffer(view)))
-            else:
-                data = view.tobytes()
-            status = self._handle.call("socket_send", timeout, data, c_size_t(view.nbytes))
-        _check(status, f"send to {self.peer}")
+        if type(message) is bytes:
+            status = self._handle.call("socket_send", timeout, message, c_size_t(len(message)))
+        else:
+            with memoryview(message) as view:
+                data: bytes | c_void_p
+                if view.c_contiguous and not view.readonly and view.nbytes > 0:
+                    data = c_void_p(ctypes.addressof(ctypes.c_char.from_buffer(view)))
+                else:
+                    data = view.tobytes()
+                status = self._handle.call("socket_send", timeout, data, c_size_t(view.nbytes))
+        if status:
+            _check(status, f"send to {self.peer}")
 
     async def send_async(self, message: bytes | bytearray | memoryview) -> None:
         """As `send`. Concurrent calls keep their order. If it is cancelled, it has queued nothing."""
+        if self._send_turns.is_idle and time.monotonic() < self._handle.next_yield.time:
+            try:
+                return self.send(message, 0)
+            except Timeout:
+                pass
         async with self._send_turns.take():
             await self._handle.retry_when_ready("socket_fd", lambda: self.send(message, 0), writing=True)
 
     def receive(self, timeout: float | None = None) -> bytes | None:
         """The next message, or None once the peer has closed the connection. A timeout or Ctrl-C loses no message."""
+        return self._receive(timeout, None)
+
+    def _receive(self, timeout: float | None, on_timeout: _Result) -> bytes | _Result | None:
+        """Unless `on_timeout` is None, a timeout returns it, which costs less than an exception."""
         capacity, length = self._guessed_length, c_size_t(_NO_LENGTH)
         try:
             while True:
@@ -661,9 +690,12 @@ class Endpoint:
                 if status != _EMSGSIZE:
                     break
                 length.value, capacity = _NO_LENGTH, length.value
-            if status == _ECLOSED:
-                return None
-            _check(status, f"receive from {self.peer}")
+            if status:
+                if status == _ECLOSED:
+                    return None
+                if status == _ETIMEDOUT and on_timeout is not None:
+                    return on_timeout
+                _check(status, f"receive from {self.peer}")
             self._guessed_length = length.value if _GUESS_MIN < length.value <= _GUESS_MAX else _GUESS_MIN
             return buffer[:length.value]  # A slice of the whole is not a copy.
         except BaseException:
@@ -674,7 +706,11 @@ class Endpoint:
 
     async def receive_async(self) -> bytes | None:
         """As `receive`. If it is cancelled, for example by `asyncio.wait_for`, the message stays queued."""
-        return await self._handle.retry_when_ready("socket_fd", lambda: self.receive(0))
+        if time.monotonic() >= self._handle.next_yield.time:
+            await self._handle.let_others_run()
+        while isinstance(message := self._receive(0, False), bool):
+            await self._handle.wait("socket_fd")
+        return message
 
     def _end(self, time_left_s: float) -> None:
         """A near peer answers within the shortest wait, so the port is then free when this returns."""

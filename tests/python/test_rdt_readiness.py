@@ -140,6 +140,17 @@ class SignalTest(Connected):
         self.assertTrue(received[1:-1] == messages, f"received {len(received) - 2} of {len(messages)} messages")
         self.server.close()  # It would wait for a call that a signal had left unfinished.
 
+    def test_ctrl_c_ends_every_wait(self):
+        def send_to_full_queue():
+            self.client.send(b"more")
+
+        self.fill_queues()
+        self.addCleanup(signal.signal, signal.SIGALRM, signal.signal(signal.SIGALRM, signal.default_int_handler))
+        for call in (self.client.receive, send_to_full_queue, self.listener.accept, self.client.close):
+            with self.subTest(call.__name__), self.assertRaises(KeyboardInterrupt):
+                signal.setitimer(signal.ITIMER_REAL, 0.05)
+                call()
+
 
 class AsyncioTest(Connected, unittest.IsolatedAsyncioTestCase):
     async def waiting(self, coroutine):
@@ -214,6 +225,41 @@ class AsyncioTest(Connected, unittest.IsolatedAsyncioTestCase):
         asyncio.get_running_loop().call_soon(other.set_result, None)
         await self.server.receive_async()
         self.assertTrue(other.done())
+
+    async def test_tasks_that_never_wait_do_not_starve_each_other(self):
+        async def repeat(name, call):
+            while len(turns) < 8:
+                await call()
+                clock.monotonic.return_value += rdt._YIELD_INTERVAL_S / 3
+                calls.append(name)
+                turns[:] = [len(list(group)) for _, group in itertools.groupby(calls)]
+
+        for _ in range(50):
+            self.client.send(b"queued")
+        self.assertEqual(self.client._handle.call("socket_flush", None), 0)
+        calls, turns = [], []
+        with mock.patch.object(rdt, "time", mock.Mock(**{"monotonic.return_value": 0.0})) as clock:
+            sending = repeat("send", lambda: self.client.send_async(b"more"))
+            await asyncio.gather(sending, repeat("receive", self.server.receive_async))
+        self.assertLessEqual(max(turns), 4)
+
+    async def test_cancelled_waits_leave_no_descriptor(self):
+        self.fill_queues()
+        self.client.fileno()
+        before = count_descriptors()
+        tasks = [await self.waiting(call) for call in (self.client.receive_async(), self.client.send_async(b"more"))]
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)
+        self.assertEqual(count_descriptors(), before)
+
+    async def test_loops_of_different_threads_share_an_endpoint(self):
+        own = await self.waiting(self.server.receive_async())
+        other = await self.waiting(asyncio.to_thread(asyncio.run, self.server.receive_async()))
+        self.client.send(b"a")
+        await asyncio.wait([own, other], return_when=asyncio.FIRST_COMPLETED)
+        self.client.send(b"b")
+        self.assertCountEqual(await asyncio.gather(own, other), [b"a", b"b"])
 
     async def test_cancelling_a_close_aborts(self):
         self.fill_queues()
