@@ -275,6 +275,7 @@ static int on_message(struct rdt_socket *s, const struct rdt_event *event, uint6
     const bool was_deferring = s->rx.is_deferring;
     const int err = rxqueue_on_message(&s->rx, event, now_ns);
 
+    s->arrival_ns = now_ns;
     if (s->rx.is_deferring && !was_deferring) {
         unlist_deferring(s);
         list_append(&s->service->deferring, &s->deferring, s);
@@ -443,6 +444,33 @@ static uint64_t linger(struct service *service, struct rdt_endpoint *ep, uint64_
     return RDT_FOREVER;
 }
 
+/* A program that answered the last message quickly will probably do so again.  The lease holds up
+ * the whole port, so that must have nothing else to do than this one small message. */
+static enum lease choose_lease(const struct rdt_socket *s, uint64_t now_ns)
+{
+    const struct rxmsg *message = list_first(&s->rx.ready);
+    const bool is_single =
+        message && message == list_last(&s->rx.ready) && message->len <= RDT_SMALL_MAX;
+    const bool is_idle = list_is_empty(&s->unacked) && list_is_empty(&s->rx.posted);
+
+    if (s->answer_ns == 0 || !is_single || !is_idle || s != list_last(&s->service->sockets))
+        return LEASE_NONE;
+    const bool is_peer_quick = now_ns < s->answer_ns + THREAD_LEASE_NS;
+    const bool is_watched = s->readiness.is_open || !list_is_empty(&s->receivers.threads);
+
+    return is_peer_quick && !is_watched ? LEASE_BOTH : LEASE_SEND;
+}
+
+static void offer_lease(struct service *service, uint64_t now_ns)
+{
+    struct rdt_socket *s = list_first(&service->sockets);
+
+    if (!s || s->arrival_ns != now_ns)
+        return;
+    thread_offer_lease(service->thread, choose_lease(s, now_ns));
+    s->answer_ns = 0;
+}
+
 static uint64_t step(void *ctx, struct rdt_endpoint *ep, uint64_t now_ns)
 {
     struct service *service = ctx;
@@ -466,6 +494,7 @@ static uint64_t step(void *ctx, struct rdt_endpoint *ep, uint64_t now_ns)
         if (s)
             service_update_socket_fd(s);
     }
+    offer_lease(service, now_ns);
     if (service->tcp_dead_ns > 0)
         adapt_timeouts(service, ep, now_ns);
     service->network_error = loop_network_error(thread_driver(service->thread));

@@ -42,7 +42,9 @@ struct rdt_socket {
     struct buffer_cursor cursor;
     struct readiness readiness;
     uint64_t sent_count;
-    uint64_t tcp_dead_ns;         /* replaces the limits on silence because of TCP; 0: they apply */
+    uint64_t arrival_ns;  /* of the last message */
+    uint64_t answer_ns;   /* when the program answered that quickly with one small message, or 0 */
+    uint64_t tcp_dead_ns; /* replaces the limits on silence because of TCP; 0: they apply */
     struct rdt_stats final_stats; /* valid once has_ended */
     enum rdt_closed reason;
     int error;             /* what calls return; set when the connection ends or is aborted */

@@ -4,10 +4,17 @@
  * caller has woken up.  So every thread passes through `turnstile`, which a waiter holds until it
  * has the lock.  Wakes and notifications are sent after the lock is released, so the woken thread
  * does not block on it at once.
+ *
+ * DESIGN: in a quick exchange of small messages, waking this thread and being woken by it would
+ * cost a caller more than the messages.  So the thread can lease the socket to the callers for a
+ * moment, which each further message of the exchange extends.  They then send and receive as an
+ * event loop would.  Timers, errors and all other traffic stay with the thread: any wake ends the
+ * lease, and so does any wait for something that the lease holds up.
  */
 #include <rdt/thread.h>
 
 #include "../core/util/sized.h"
+#include "../uring/direct.h"
 #include "cause.h"
 #include "interrupt.h"
 #include "thread_driver.h"
@@ -40,7 +47,14 @@ struct rdt_thread {
     struct waiter may_free; /* released when no other thread will use the driver again */
     uint64_t stop_ns;
     uint64_t spin_end_ns;
-    int failure; /* errno that ended the loop */
+    uint64_t step_due_ns; /* what the last `step` returned, */
+    enum lease offered;   /* and what it offered */
+    enum lease lease;
+    _Atomic uint64_t lease_end_ns; /* may be read without the lock */
+    struct direct *direct;         /* valid during a lease */
+    bool has_poller;               /* a caller waits on the socket */
+    struct waitlist reclaiming;    /* this thread, until that caller has left */
+    int failure;                   /* errno that ended the loop */
     bool is_stopping;
     bool is_sleeping;
     bool was_woken;
@@ -161,6 +175,8 @@ static int wait_on(struct rdt_thread *t, struct waitlist *list, uint64_t until_n
         errno = t->failure;
         return RDT_ESYS;
     }
+    if (t->lease == LEASE_BOTH || (t->lease == LEASE_SEND && rdt_has_output(t->ep)))
+        rdt_thread_wake(t);
     if (is_interruptible && interrupt_is_raised())
         return RDT_EINTR;
     if (rdt_thread_now(t) >= until_ns)
@@ -195,29 +211,161 @@ int rdt_thread_wait(struct rdt_thread *t, uint64_t until_ns)
     return thread_wait_uninterrupted(t, &t->notified, until_ns);
 }
 
+/* ---------- leases ---------- */
+
+static uint64_t earlier(uint64_t a_ns, uint64_t b_ns)
+{
+    return a_ns < b_ns ? a_ns : b_ns;
+}
+
+void thread_offer_lease(struct rdt_thread *t, enum lease lease)
+{
+    t->offered = lease;
+}
+
+bool thread_is_leased(const struct rdt_thread *t)
+{
+    return t->lease != LEASE_NONE && !t->was_woken;
+}
+
+static void run_step(struct rdt_thread *t, uint64_t now_ns)
+{
+    t->offered = LEASE_NONE;
+    t->step_due_ns = t->config.step(t->config.ctx, t->ep, now_ns);
+}
+
+static uint64_t latest_lease_end(const struct rdt_thread *t, uint64_t now_ns)
+{
+    return earlier(now_ns + THREAD_LEASE_NS, earlier(t->step_due_ns, rdt_deadline(t->ep)));
+}
+
+/* The sleeping thread learns of a later end by itself, but not of an earlier one. */
+static void extend_lease(struct rdt_thread *t, uint64_t now_ns)
+{
+    const uint64_t end_ns = latest_lease_end(t, now_ns);
+
+    if (end_ns < t->lease_end_ns || rdt_has_events(t->ep))
+        rdt_thread_wake(t);
+    else
+        t->lease_end_ns = end_ns;
+}
+
+void thread_send(struct rdt_thread *t)
+{
+    const uint64_t now_ns = rdt_thread_now(t);
+
+    if (thread_is_leased(t) && direct_send(t->direct, t->ep, now_ns))
+        extend_lease(t, now_ns);
+    else
+        rdt_thread_wake(t);
+}
+
+static bool may_receive(const struct rdt_thread *t)
+{
+    return t->lease == LEASE_BOTH && !t->was_woken && !t->has_poller;
+}
+
+static void receive_as_caller(struct rdt_thread *t)
+{
+    const uint64_t now_ns = rdt_thread_now(t);
+    const bool has_received = direct_receive(t->direct, t->ep, now_ns);
+
+    if (has_received)
+        run_step(t, now_ns);
+    if (has_received && t->offered == LEASE_BOTH)
+        extend_lease(t, now_ns);
+    else
+        rdt_thread_wake(t);
+}
+
+int thread_wait_for_input(struct rdt_thread *t, struct waitlist *list, uint64_t until_ns)
+{
+    const struct direct *direct = t->direct;
+    const uint64_t now_ns = rdt_thread_now(t);
+    const uint64_t end_ns = earlier(until_ns, t->lease_end_ns);
+
+    if (!may_receive(t) || now_ns >= end_ns || rdt_has_output(t->ep) || interrupt_is_raised())
+        return thread_wait(t, list, until_ns);
+    t->has_poller = true;
+    rdt_thread_unlock(t);
+    direct_wait(direct, true, end_ns - now_ns);
+    rdt_thread_lock(t);
+    t->has_poller = false;
+    thread_notify_all(t, &t->reclaiming);
+    if (may_receive(t))
+        receive_as_caller(t);
+    return 0;
+}
+
+/* Returns false if the thread must do the work itself. */
+static bool begin_lease(struct rdt_thread *t, uint64_t now_ns)
+{
+    if (t->offered == LEASE_NONE || t->was_woken || t->is_stopping)
+        return false;
+    t->direct = loop_direct(t->driver);
+    t->lease_end_ns = latest_lease_end(t, now_ns);
+    if (!t->direct || t->lease_end_ns <= now_ns)
+        return false;
+    t->lease = t->offered;
+    return true;
+}
+
+/* Sleeps without watching the socket. */
+static void sleep_during_lease(struct rdt_thread *t)
+{
+    const struct direct *direct = t->direct;
+
+    t->is_sleeping = true;
+    rdt_thread_unlock(t);
+    for (;;) {
+        const uint64_t end_ns = t->lease_end_ns;
+        const uint64_t now_ns = rdt_thread_now(t);
+
+        if (now_ns >= end_ns || direct_wait(direct, false, end_ns - now_ns))
+            break;
+    }
+    rdt_thread_lock(t);
+    t->lease = LEASE_NONE;
+    /* A polling caller is in no waitlist, and must see the wake before the driver clears it. */
+    if (t->has_poller)
+        thread_wait_uninterrupted(t, &t->reclaiming, t->lease_end_ns);
+}
+
 /* ---------- the loop ---------- */
 
-static int iterate(struct rdt_thread *t, uint64_t now_ns, uint64_t until_ns)
+static int wait_and_receive(struct rdt_thread *t, uint64_t now_ns, uint64_t until_ns)
 {
-    int err = loop_send(t->driver, t->ep, &until_ns);
     const bool spins = until_ns > now_ns && now_ns < t->spin_end_ns;
 
-    if (!err)
-        err = loop_return_bodies(t->driver, &until_ns);
-    if (err || rdt_has_segments(t->ep))
-        return err;
     if (spins || t->was_woken)
         until_ns = 0;
     t->is_sleeping = until_ns > now_ns;
     rdt_thread_unlock(t);
-    err = rdt_uring_wait(t->driver, until_ns);
+    int err = rdt_uring_wait(t->driver, until_ns);
+
     if (!err && spins && !rdt_uring_is_due(t->driver, now_ns))
         sched_yield(); /* the thread that we wait for may need this core */
     rdt_thread_lock(t);
     t->is_sleeping = false;
+    t->lease = LEASE_NONE;
     if (!err && (loop_receive(t->driver, t->ep) || t->was_woken) && t->config.spin_ns > 0)
         t->spin_end_ns = loop_deadline(rdt_thread_now(t), t->config.spin_ns);
     return err;
+}
+
+static int iterate(struct rdt_thread *t, uint64_t now_ns, uint64_t until_ns)
+{
+    if (begin_lease(t, now_ns)) {
+        if (t->lease == LEASE_SEND)
+            return wait_and_receive(t, now_ns, t->lease_end_ns);
+        sleep_during_lease(t);
+        return wait_and_receive(t, now_ns, 0);
+    }
+    int err = loop_send(t->driver, t->ep, &until_ns);
+
+    if (!err)
+        err = loop_return_bodies(t->driver, &until_ns);
+    return err || rdt_has_segments(t->ep) ? err : wait_and_receive(t, now_ns, until_ns);
 }
 
 static bool is_finished(const struct rdt_thread *t, uint64_t now_ns)
@@ -240,11 +388,12 @@ static void *run(void *arg)
         uint64_t until_ns;
 
         t->was_woken = false;
-        until_ns = t->config.step(t->config.ctx, t->ep, now_ns);
+        run_step(t, now_ns);
+        until_ns = t->step_due_ns;
         is_last = is_finished(t, now_ns);
         if (is_last || (t->is_stopping && rdt_deadline(t->ep) == RDT_FOREVER))
             until_ns = 0;
-        if (iterate(t, now_ns, until_ns < t->stop_ns ? until_ns : t->stop_ns))
+        if (iterate(t, now_ns, earlier(until_ns, t->stop_ns)))
             t->failure = errno;
     }
     if (t->failure && t->config.on_failure)

@@ -10,6 +10,17 @@
 #include <pthread.h>
 #include <rdt/thread.h>
 
+/* How long a peer waits for the program to answer, before it sends a probe (CONN_ANSWER_NS). */
+enum { THREAD_LEASE_NS = 200000 };
+
+/* What the thread leaves to callers for THREAD_LEASE_NS, to save the hand-overs. */
+enum lease {
+    LEASE_NONE,
+    LEASE_SEND, /* the output waits for thread_send, so that an answer carries the acknowledgement
+                 */
+    LEASE_BOTH, /* the input waits for thread_wait_for_input too */
+};
+
 /* The threads that wait for one condition.  It starts as all zero, and the lock guards it. */
 struct waitlist {
     struct list threads;
@@ -34,6 +45,18 @@ struct rdt_uring *thread_driver(struct rdt_thread *t);
 
 /* As rdt_thread_wake, but the unlock that follows does not use `t` once another thread can run. */
 void thread_wake_now(struct rdt_thread *t);
+
+/* Only for a `step` that may run on any thread, and posts no buffer with `segments`. */
+void thread_offer_lease(struct rdt_thread *t, enum lease lease);
+
+/* During a lease the thread sends soon anyway, and a wake would end it. */
+bool thread_is_leased(const struct rdt_thread *t);
+
+/* As rdt_thread_wake after a call that has made output.  During a lease, the caller sends it. */
+void thread_send(struct rdt_thread *t);
+
+/* As thread_wait.  During LEASE_BOTH, the caller receives and runs `step` itself. */
+int thread_wait_for_input(struct rdt_thread *t, struct waitlist *list, uint64_t until_ns);
 
 /* As rdt_thread_wait, but on one list, which on_failure must notify too.  The first one also
  * returns RDT_EINTR. */

@@ -50,6 +50,9 @@ static int try_send(struct rdt_socket *s, struct rdt_endpoint *ep, struct txmsg 
 {
     const struct rdt_message message = {
         .body = m->bytes, .body_len = m->len, .ordered = true, .tag = s->sent_count, .user = m};
+    const uint64_t now_ns = rdt_thread_now(s->service->thread);
+    /* The thread batches the messages of a stream, and sends a large one beside the caller. */
+    const bool is_single = list_is_empty(&s->unacked) && m->len <= RDT_SMALL_MAX;
     int err;
 
     if (s->error)
@@ -58,7 +61,7 @@ static int try_send(struct rdt_socket *s, struct rdt_endpoint *ep, struct txmsg 
         return RDT_ECLOSED;
     if (s->is_dialling || s->unacked_bytes >= s->limit.bytes)
         return RDT_EAGAIN;
-    err = rdt_send(ep, s->conn, &message, rdt_thread_now(s->service->thread));
+    err = rdt_send(ep, s->conn, &message, now_ns);
     if (err == RDT_EAGAIN || err == RDT_ECONN) { /* RDT_EV_WRITABLE or RDT_EV_CLOSED will follow */
         s->is_refused = true;
         service_update_socket_fd(s);
@@ -69,8 +72,12 @@ static int try_send(struct rdt_socket *s, struct rdt_endpoint *ep, struct txmsg 
     list_append(&s->unacked, &m->link, m);
     s->unacked_bytes += m->len;
     s->sent_count++;
+    s->answer_ns = is_single && now_ns < s->arrival_ns + THREAD_LEASE_NS ? now_ns : 0;
     service_update_socket_fd(s);
-    rdt_thread_wake(s->service->thread);
+    if (is_single)
+        thread_send(s->service->thread);
+    else
+        rdt_thread_wake(s->service->thread);
     return 0;
 }
 
@@ -121,7 +128,9 @@ static struct rxmsg *take_message(struct rdt_socket *s, void *buf)
     if (err)
         service_abort(s, err);
     service_update_socket_fd(s);
-    if (!s->rx.is_deferring && rdt_has_output(s->rx.ep)) /* once for a whole burst */
+    const bool may_wait = s->rx.is_deferring || thread_is_leased(s->service->thread);
+
+    if (!may_wait && rdt_has_output(s->rx.ep)) /* once for a whole burst */
         rdt_thread_wake(s->service->thread);
     return m;
 }
@@ -142,7 +151,7 @@ int rdt_socket_receive(struct rdt_socket *s, void *buf, size_t cap, size_t *len,
         return cause_record(RDT_EINVAL, "buf is NULL, but cap is %zu", cap);
     rdt_thread_lock(t);
     while (!err && list_is_empty(&s->rx.ready))
-        err = s->error ? s->error : thread_wait(t, &s->receivers, until_ns);
+        err = s->error ? s->error : thread_wait_for_input(t, &s->receivers, until_ns);
     explain(s, err);
     if (!err) {
         const struct rxmsg *first = s->rx.ready.head->item;

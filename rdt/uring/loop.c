@@ -10,6 +10,7 @@
 #include "../core/endpoint/busy_rtt.h"
 #include "../core/util/sized.h"
 #include "carriers.h"
+#include "direct.h"
 #include "generation.h"
 #include "shared_limit.h"
 
@@ -56,6 +57,7 @@ struct rdt_uring {
     struct rdt_link *link;                 /* NULL: not impaired */
     struct rdt_shared_limit *shared_limit; /* NULL: none */
     struct carriers carriers;
+    struct direct direct;
     struct segments_handler on_segments;
     enum rdt_uring_backend backend;
     int refused; /* errno that io_uring was refused with */
@@ -189,6 +191,7 @@ static int open_parts(struct rdt_uring *u, const struct rdt_uring_config *config
     if (u->wake_fd < 0)
         return RDT_ESYS;
     u->wakers[0] = (struct pollfd){.fd = u->wake_fd, .events = POLLIN};
+    u->direct = (struct direct){.socket = &u->socket, .sender = &u->sender, .wake_fd = u->wake_fd};
     coalesce_init(&u->coalesce, u->socket.receive_bytes);
     *what = config->backend == RDT_BACKEND_IO_URING ? REFUSAL_RING : REFUSAL_EPOLL;
     err = open_port(u, config->backend, receive_buffers);
@@ -783,6 +786,11 @@ int loop_send(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t *until_ns)
     int err = 0;
 
     assert(!rdt_has_segments(ep)); /* the kernel would get their buffer back */
+    if (u->direct.unsent.len > 0) {
+        u->socket.has_errors = u->socket.icmp_errors; /* the first try may have met one */
+        rdt_uring_send_train(u, &u->direct.unsent);
+        u->direct.unsent.len = 0;
+    }
     while (rdt_uring_next_narrow(u, &peer, &datagram_bytes)) {
         rdt_route_limit(ep, &peer, datagram_bytes);
         sharing_report_narrow(&u->carriers.sharing, &peer, datagram_bytes);
@@ -830,6 +838,15 @@ int loop_return_bodies(struct rdt_uring *u, uint64_t *until_ns)
     if (was_stalled && u->sender.stalled == 0) /* the wait would not learn of the room */
         *until_ns = 0;
     return err;
+}
+
+struct direct *loop_direct(struct rdt_uring *u)
+{
+    const bool is_plain = !u->carriers.tcp && u->carriers.sharing.role == SHARING_NONE &&
+                          !u->link && !u->spin && !u->port->receives_unasked;
+    const bool is_idle = sender_is_idle(&u->sender) && u->direct.unsent.len == 0 && !has_come(u);
+
+    return is_plain && is_idle ? &u->direct : NULL;
 }
 
 bool loop_receive(struct rdt_uring *u, struct rdt_endpoint *ep)

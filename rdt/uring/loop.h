@@ -50,6 +50,10 @@ int loop_send(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t *until_ns);
  * may use the endpoint during the wait.  May lower *until_ns too.  RDT_ESYS. */
 int loop_return_bodies(struct rdt_uring *u, uint64_t *until_ns);
 
+/* In place of loop_send: lets other threads use the socket until the loop next uses the endpoint.
+ * NULL unless the driver uses plain UDP and has nothing left to send or to pass on. */
+struct direct *loop_direct(struct rdt_uring *u);
+
 /* Passes received datagrams to the endpoint.  false: there were none. */
 bool loop_receive(struct rdt_uring *u, struct rdt_endpoint *ep);
 

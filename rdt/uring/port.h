@@ -71,7 +71,8 @@ struct port {
     const struct port_ops *ops;
     struct pages pages;
     uint32_t buffer_count;
-    int fd; /* see port_arm */
+    int fd;                /* see port_arm */
+    bool receives_unasked; /* the kernel may fill its buffers between the port's calls */
 };
 
 /*

@@ -565,6 +565,7 @@ int ring_open(struct port **out, const struct port_config *config)
         ring_close(&r->port);
         return err;
     }
+    r->port.receives_unasked = !(r->io.flags & IORING_SETUP_DEFER_TASKRUN);
     *out = &r->port;
     return 0;
 }

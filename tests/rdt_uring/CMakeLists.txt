@@ -50,9 +50,11 @@ target_compile_definitions(test_uring_tcp PRIVATE _GNU_SOURCE)
 with_epoll(test_uring_tcp 180)
 set_property(TEST test_uring_tcp_epoll APPEND PROPERTY LABELS long) # it waits for real timeouts
 
-gradwire_test(NAME test_uring_port SOURCES test_port.c backend.c LIBS rdt_inside LABELS e2e)
-target_compile_definitions(test_uring_port PRIVATE _GNU_SOURCE)
-with_epoll(test_uring_port)
+foreach(name port direct)
+  gradwire_test(NAME test_uring_${name} SOURCES test_${name}.c backend.c LIBS rdt_inside LABELS e2e)
+  target_compile_definitions(test_uring_${name} PRIVATE _GNU_SOURCE)
+  with_epoll(test_uring_${name})
+endforeach()
 gradwire_test(NAME test_uring_sharing SOURCES test_sharing.c backend.c LIBS rdt_inside LABELS e2e threads)
 target_compile_definitions(test_uring_sharing PRIVATE _GNU_SOURCE)
 with_epoll(test_uring_sharing)
@@ -65,7 +67,7 @@ endforeach()
 
 # These use real sockets, but are as short as unit tests.
 gradwire_label(unit test_uring_sender test_uring_receiver)
-foreach(name driver open socket poll port sharing segments)
+foreach(name driver open socket poll port direct sharing segments)
   gradwire_label(unit test_uring_${name} test_uring_${name}_epoll)
 endforeach()
 

@@ -6,6 +6,7 @@
 #include <pthread.h>
 #include <rdt/socket.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum { LARGEST = 700001, MESSAGES = 120, BRIEF_NS = 20000000 };
@@ -257,6 +258,90 @@ START_TEST(socket__statistics_outlive_the_connection)
 }
 END_TEST
 
+static void *echo_all(void *unused)
+{
+    uint8_t *bytes = malloc(LARGEST);
+    size_t len;
+
+    while (rdt_socket_receive(server, bytes, LARGEST, &len, RDT_FOREVER) == 0)
+        rdt_socket_send(server, bytes, len, RDT_FOREVER);
+    free(bytes);
+    return unused;
+}
+
+/* Enough for both threads to lease their sockets, unless the machine is very slow. */
+static void exchange_quickly(void)
+{
+    static const size_t lengths[] = {0, 100, RDT_SMALL_MAX, 9, 1};
+
+    for (size_t i = 0; i < sizeof lengths / sizeof lengths[0]; i++) {
+        ck_assert_int_eq(rdt_socket_send(client, pattern + i, lengths[i], RDT_FOREVER), 0);
+        expect(client, pattern + i, lengths[i]);
+    }
+}
+
+START_TEST(socket__any_call_may_follow_a_quick_exchange)
+{
+    pthread_t echo;
+    size_t len;
+
+    start(0, 0);
+    ck_assert_int_eq(pthread_create(&echo, NULL, echo_all, NULL), 0);
+    for (int i = 0; i < 7; i++) {
+        exchange_quickly();
+        ck_assert_int_eq(rdt_socket_flush(server, RDT_FOREVER), 0); /* the client makes no call */
+        exchange_quickly();
+        ck_assert_int_eq(rdt_socket_receive(client, NULL, 0, &len, 1000u << i), RDT_ETIMEDOUT);
+        exchange_quickly();
+        ck_assert_int_eq(rdt_socket_send(client, "first", 5, RDT_FOREVER), 0);
+        ck_assert_int_eq(rdt_socket_send(client, pattern, len_of(i), RDT_FOREVER), 0);
+        ck_assert_int_eq(rdt_socket_flush(client, RDT_FOREVER), 0);
+        expect(client, "first", 5);
+        expect(client, pattern, len_of(i));
+    }
+    exchange_quickly();
+    rdt_socket_abort(server);
+    pthread_join(echo, NULL);
+    stop();
+}
+END_TEST
+
+enum { ASKERS = 3, QUESTIONS = 100 };
+
+/* It gets the answer to any thread's question, and counts that. */
+static void *ask(void *counts)
+{
+    for (int i = 0; i < QUESTIONS; i++) {
+        uint8_t number = (uint8_t)i;
+        size_t len;
+
+        if (rdt_socket_send(client, &number, 1, RDT_FOREVER) == 0 &&
+            rdt_socket_receive(client, &number, 1, &len, RDT_FOREVER) == 0)
+            ((int *)counts)[number]++;
+    }
+    return NULL;
+}
+
+START_TEST(socket__threads_may_join_a_quick_exchange)
+{
+    int counts[ASKERS][UINT8_MAX + 1] = {0};
+    pthread_t echo, askers[ASKERS];
+
+    start(0, 0);
+    ck_assert_int_eq(pthread_create(&echo, NULL, echo_all, NULL), 0);
+    exchange_quickly();
+    for (int i = 0; i < ASKERS; i++)
+        ck_assert_int_eq(pthread_create(&askers[i], NULL, ask, counts[i]), 0);
+    for (int i = 0; i < ASKERS; i++)
+        pthread_join(askers[i], NULL);
+    for (int i = 0; i < QUESTIONS; i++)
+        ck_assert_int_eq(counts[0][i] + counts[1][i] + counts[2][i], ASKERS);
+    rdt_socket_abort(server);
+    pthread_join(echo, NULL);
+    stop();
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("socket");
@@ -274,6 +359,8 @@ int main(void)
     tcase_add_test(tcase, socket__bad_input_is_explained);
     tcase_add_test(tcase, socket__statistics_outlive_the_connection);
     tcase_add_test(tcase, socket__an_unread_burst_does_not_keep_its_credit);
+    tcase_add_test(tcase, socket__any_call_may_follow_a_quick_exchange);
+    tcase_add_test(tcase, socket__threads_may_join_a_quick_exchange);
     suite_add_tcase(suite, tcase);
     if (can_run)
         srunner_run_all(runner, CK_NORMAL);
