@@ -6,6 +6,7 @@ enum {
     SLOTS = 64,
     BUFFER = 262144,
     BUDGET = BUFFER / 2,
+    LARGE_BUFFER = 4 << 20,
     NEAR_NS = 50 * 1000,
     FAR_NS = 40 * 1000 * 1000,
 };
@@ -144,6 +145,41 @@ START_TEST(granter__idle_connections_do_not_starve_a_sender)
     plan(0);
     ck_assert_uint_ge(told[SLOTS - 1], BUDGET / 4);
     ck_assert_uint_le(told[SLOTS - 1], BUDGET / 2);
+}
+END_TEST
+
+START_TEST(granter__with_a_large_buffer_resting_peers_keep_a_share)
+{
+    enum { PEERS = 10, MESSAGE_LEN = 16384 };
+
+    open_with(PEERS, LARGE_BUFFER);
+    for (uint32_t turn = 0; turn < 2 * PEERS; turn++) {
+        want(turn % PEERS, NEAR_NS, turn);
+        want((turn + 1) % PEERS, NEAR_NS, turn);
+        plan(turn);
+        ck_assert_uint_ge(told[turn % PEERS], LARGE_BUFFER / 8);
+        ck_assert_uint_le(under_way(), LARGE_BUFFER / 2);
+        for (uint32_t slot = 0; slot < PEERS; slot++) {
+            ck_assert_uint_ge(told[slot], MESSAGE_LEN);
+            granter_want(&g, slot, false);
+        }
+    }
+}
+END_TEST
+
+/* The first one to ask leaves the others a share, which they give up as more are served. */
+START_TEST(granter__resting_peers_never_cost_a_sender_its_part)
+{
+    enum { PEERS = 24, SERVED = 15 };
+
+    open_with(PEERS, LARGE_BUFFER);
+    for (uint32_t newest = 0; newest < SERVED; newest++) {
+        want(newest, NEAR_NS, newest);
+        plan(newest);
+        ck_assert_uint_le(under_way(), LARGE_BUFFER / 2);
+        for (uint32_t slot = 0; slot <= newest; slot++)
+            ck_assert_uint_ge(told[slot], GRANTER_PART);
+    }
 }
 END_TEST
 
@@ -433,6 +469,8 @@ int main(int argc, char **argv)
         granter__alone_on_a_long_path_the_first_share_has_no_bound,
         granter__all_together_stay_within_half_of_the_buffer,
         granter__idle_connections_do_not_starve_a_sender,
+        granter__with_a_large_buffer_resting_peers_keep_a_share,
+        granter__resting_peers_never_cost_a_sender_its_part,
         granter__everybody_has_a_turn,
         granter__a_lowered_share_counts_until_it_is_known,
         granter__a_lowered_share_is_forgotten_in_time,

@@ -19,6 +19,10 @@
  * and a grant that is lost delays but never blocks.  A share that was lowered counts as it was
  * until the peer is known to have heard, or has had the time to and said nothing: it may be gone.
  *
+ * Where the buffer is large, a peer that rests keeps enough for a message of some packets.  With
+ * only the base, each such message would wait a round trip for a share, and take that from the
+ * peer that sends next.  An all-reduce along a tree would pay for this at every hop.
+ *
  * The base shares of many idle connections could use up that limit.  So those that are served
  * always get half of it, even if the sum then exceeds it.
  *
