@@ -12,7 +12,7 @@
  *   sim --cards          plans and times with modelled cards beside CPUs
  *   sim --zones          bytes on the links of hosts and zones, and the plans for them
  *   sim --scale N        one run on N nodes, of which one is killed
- *   sim --curve N        step time and traffic for 1, 2, 4 ... N nodes, as JSON lines
+ *   sim --curve N [--sample-ms T]   one point of the scaling curve: a step on N nodes, as JSON
  *
  * The same seed gives the same trace; every 16th seed is run twice to see it.  Exit 1: a seed
  * failed (printed with its plan), or a kind of fault never happened.
@@ -36,6 +36,7 @@
 struct options {
     uint64_t from, seeds;
     uint64_t sweep, scale, curve; /* 0: none */
+    uint64_t sample_ms;
     unsigned jobs;
     bool single, verbose, scenarios, joins, zones, small_models, cards;
     const char *seeds_file;
@@ -258,7 +259,8 @@ static bool parse(int argc, char **argv, struct options *options)
 {
     long cores = sysconf(_SC_NPROCESSORS_ONLN);
 
-    *options = (struct options){.from = 1, .seeds = 2000, .jobs = cores > 0 ? (unsigned)cores : 1};
+    *options = (struct options){
+        .from = 1, .seeds = 2000, .sample_ms = 4, .jobs = cores > 0 ? (unsigned)cores : 1};
     for (int i = 1; i < argc; i++) {
         const char *value = i + 1 < argc ? argv[i + 1] : "";
         uint64_t number = strtoull(value, NULL, 10);
@@ -301,6 +303,8 @@ static bool parse(int argc, char **argv, struct options *options)
             options->scale = number;
         else if (strcmp(argv[i], "--curve") == 0 && number >= 1 && number <= COORD_NODES_MAX)
             options->curve = number;
+        else if (strcmp(argv[i], "--sample-ms") == 0 && number >= 1)
+            options->sample_ms = number;
         else if (strcmp(argv[i], "--seed") == 0) {
             options->single = true;
             options->from = number;
@@ -359,8 +363,8 @@ static bool run_all(const struct options *options)
         return scale_check(&problems[PROBLEM_WIDE], &files, (uint32_t)options->scale,
                            options->verbose);
     if (options->curve)
-        return scale_curve(&problems[PROBLEM_CURVE], &files, (uint32_t)options->curve,
-                           options->verbose);
+        return scale_point(&problems[PROBLEM_CURVE], &files, (uint32_t)options->curve,
+                           1e6 * (double)options->sample_ms, options->verbose);
     if (options->single) {
         ok = run_seed(options->from, options->verbose, &sum.tally);
         report(&sum.tally, false);
@@ -382,7 +386,7 @@ int main(int argc, char **argv)
         fprintf(stderr,
                 "usage: %s [--seeds N] [--from S] [--jobs J] [--seeds-file F] | --seed S "
                 "[--verbose] | --sweep N | --scenarios | --joins | --zones | --scale 2..1024 | "
-                "--curve 1..1024 | --small-models | --cards\n",
+                "--curve 1..1024 [--sample-ms T] | --small-models | --cards\n",
                 argv[0]);
         return 2;
     }

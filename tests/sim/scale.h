@@ -10,8 +10,8 @@
 bool scale_check(const struct problem *problem, const struct world_files *files, uint32_t nodes,
                  bool verbose);
 
-/* Prints one JSON line for each of 1, 2, 4 ... `nodes` nodes. */
-bool scale_curve(const struct problem *problem, const struct world_files *files, uint32_t nodes,
-                 bool verbose);
+/* Prints the time and the traffic of a step on this many nodes, as one line of JSON. */
+bool scale_point(const struct problem *problem, const struct world_files *files, uint32_t nodes,
+                 double sample_ns, bool verbose);
 
 #endif

@@ -204,8 +204,20 @@ static void turn(struct world *world, struct machine *machine)
 
 /* ---------- one run ---------- */
 
+/* A run that takes longer counts as hung.  One of full size also gets the time of its samples. */
+static uint64_t time_limit_ns(const struct world *world)
+{
+    const struct plan *plan = world->plan;
+    const double samples = (double)world->problem->steps * world->problem->coord.schedule.batch;
+
+    if (!plan->full_size)
+        return patience;
+    return patience + (uint64_t)(samples * plan->node[0].sample_ns / plan->nodes);
+}
+
 static void run(struct world *world)
 {
+    const uint64_t limit_ns = time_limit_ns(world);
     uint64_t turns = 0;
 
     while ((!world->coord || world->coordinator->member.running) && world->outcome->ok) {
@@ -220,7 +232,7 @@ static void run(struct world *world)
             network_switch(world, timers_next_slot(&world->uplinks));
         else if (timers_next(&world->turns) <= world->now)
             turn(world, &world->machines[timers_next_slot(&world->turns)]);
-        if (since_start(world) > patience || ++turns > (uint64_t)TURNS_MAX * world->plan->processes)
+        if (since_start(world) > limit_ns || ++turns > (uint64_t)TURNS_MAX * world->plan->processes)
             world_fail(world,
                        "hangs: %" PRIu64 " steps after %.1f virtual seconds and %" PRIu64 " turns",
                        world->steps, (double)since_start(world) / 1e9, turns);
