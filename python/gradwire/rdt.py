@@ -9,6 +9,7 @@ import os
 import sys
 import threading
 import time
+import types
 import weakref
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -412,6 +413,11 @@ async def _call_async(call: Callable[[], _Result]) -> _Result:
         return await asyncio.wrap_future(outcome)
 
 
+# `os.getpid` would be a sixth of a call's cost. librdt itself refuses a call after a fork that Python has not seen.
+_process = types.SimpleNamespace(pid=os.getpid())
+os.register_at_fork(after_in_child=lambda: setattr(_process, "pid", os.getpid()))
+
+
 class _NextYield(threading.local):
     """From this time on, a task of this thread must let the others run before it makes a call."""
 
@@ -441,7 +447,7 @@ class _Handle:
 
     def _borrow(self, user: object) -> c_void_p:
         """It takes no lock, which Ctrl-C could leave held. A close sets `closed` before it looks for users."""
-        if self._pid != os.getpid():
+        if self._pid != _process.pid and self.is_inherited:
             raise Error("an endpoint cannot be used in a forked child; create a new one there")
         self._users.add(user)
         if self.closed:
@@ -532,6 +538,7 @@ class _Handle:
             if not self.is_inherited:
                 finalizer()
             elif finalizer.detach():
+                self.closed = True
                 self._free()  # a forked child has none of the users, and may find the lock taken
 
         return close
