@@ -38,7 +38,7 @@ def is_container(model: Any) -> bool:
     """Returns whether the model holds entries, as opposed to being one."""
     if isinstance(model, list | tuple):
         return _shape_of_numbers(model) is None
-    return isinstance(model, Mapping)
+    return type(model) is not np.ndarray and isinstance(model, Mapping)
 
 
 def _children(container: Any, name: str) -> Iterator[tuple[Any, str, Any]]:
@@ -54,7 +54,10 @@ def take_apart(model: Any, name: str = "") -> dict[str, Any]:
         return {name: model}
     entries: dict[str, Any] = {}
     for _, child_name, child in _children(model, name):
-        entries |= take_apart(child, child_name)
+        if type(child) is np.ndarray:  # A call for each would take longer than the mean of a small one.
+            entries[child_name] = child
+        else:
+            entries |= take_apart(child, child_name)
     return entries
 
 

@@ -16,6 +16,7 @@ from ._call import Call, Pending
 from ._values import FLOAT32, FLOAT64, Value, refuse_unsupported, result_dtype, entry_value, view_of
 
 Mean = Callable[[list[Value]], NDArray[Any]]
+ShortMean = Callable[[list[Any]], NDArray[Any] | None]
 
 
 def list_copies(given: Iterable[Any]) -> list[Any]:
@@ -55,11 +56,15 @@ def terms_of(arrays: Sequence[Any], convert: Callable[[Any], Value]) -> list[Val
 class Models:
     """Copies of a model, with the same entries."""
 
-    def __init__(self, copies: Sequence[Any]) -> None:
+    def __init__(self, copies: Sequence[Any], short_mean: ShortMean = lambda terms: None) -> None:
+        """An entry that `short_mean` averages is valid, and is neither converted nor checked."""
         self._first = copies[0]
+        given = [_whole_models.take_apart(copy) for copy in copies]
+        tried = {name: short_mean([of_copy.get(name) for of_copy in given]) for name in given[0]}
+        self._means = means = {name: mean for name, mean in tried.items() if mean is not None}
         entries = [
-            {name: entry_value(name, entry) for name, entry in _whole_models.take_apart(copy).items()}
-            for copy in copies
+            {name: entry_value(name, entry) for name, entry in of_copy.items() if name not in means}
+            for of_copy in given
         ]
         shapes = [{name: value.shape for name, value in of_copy.items()} for of_copy in entries]
         _whole_models.check_same_shapes(shapes, "model")
@@ -67,7 +72,8 @@ class Models:
         self._terms = {name: [of_copy[name] for of_copy in entries] for name in entries[0]}
 
     def average(self, mean: Mean) -> Any:
-        return _whole_models.put_together(self._first, {name: mean(terms) for name, terms in self._terms.items()})
+        means = self._means | {name: mean(terms) for name, terms in self._terms.items()}
+        return _whole_models.put_together(self._first, means)
 
     def _bulk(self) -> tuple[list[str], np.dtype[Any]]:
         """Returns the entries of the type that has most of the elements, and that type."""
@@ -83,7 +89,7 @@ class Models:
         names, dtype = self._bulk()
         ends = list(itertools.accumulate(self._terms[name][0].size for name in names))
         places = {name: slice(end - self._terms[name][0].size, end) for name, end in zip(names, ends, strict=True)}
-        means = {name: mean(terms) for name, terms in self._terms.items() if name not in places}
+        means = self._means | {name: mean(terms) for name, terms in self._terms.items() if name not in places}
         vectors = np.empty((self._count, ends[-1] if ends else 0), dtype)
         for name, place in places.items():
             for vector, term in zip(vectors, self._terms[name], strict=True):

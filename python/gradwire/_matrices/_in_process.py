@@ -68,17 +68,22 @@ class InProcess:
         """`name` is "add" or "sub"."""
         return _arithmetic.combine(self._call(), name, list(map(value_of, arrays)), None, out).wait()
 
+    def _short_mean(self, count: int, weights: ArrayLike | None) -> _short_calls.Mean:
+        self.method.arithmetic, self.method.device = _NO_PRODUCT, b"cpu"
+        return _short_calls.Mean(count, weights, self._limit, self.counters)
+
     def mean(self, values: list[Value], weights: ArrayLike | None, out: NDArray[Any] | None = None) -> NDArray[Any]:
-        mean = _short_calls.average(values, weights, self._limit, self.counters) if out is None else None
-        if mean is not None:
-            self.method.arithmetic, self.method.device = _NO_PRODUCT, b"cpu"
-            return mean
+        if out is None and not any(value.axes for value in values):
+            mean = self._short_mean(len(values), weights)([value.array() for value in values])
+            if mean is not None:
+                return mean
         return _arithmetic.combine(self._call(), "average", values, weights, out).wait()
 
     def average(self, copies: Sequence[Any], weights: ArrayLike | None, out: NDArray[Any] | None) -> Any:
         if not _averages.are_models(copies, out):
             return self.mean(_averages.terms_of(copies, value_of), weights, out)
-        return _averages.Models(copies).average(functools.partial(self.mean, weights=weights))
+        models = _averages.Models(copies, self._short_mean(len(copies), weights))
+        return models.average(functools.partial(self.mean, weights=weights))
 
     def nearest(self, a: ArrayLike, b: ArrayLike | None, options: _nearest.Options) -> Any:
         a, b = _nearest.rows_of(a), _nearest.rows_of(b)

@@ -4,9 +4,12 @@
 Each function returns None for anything else, including all that is invalid. A request then computes or refuses it.
 """
 
+import contextlib
 import ctypes
 import functools
 import math
+import operator
+import sys
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
@@ -14,13 +17,14 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 from .._cluster_binding import ShortProduct, ShortSum, local_api
-from ._values import FLOAT32, FLOAT64, Value, is_file, may_be_file, real_array
+from ._values import FLOAT32, FLOAT64, is_file, may_be_file, real_array
 
 _FLOATS = (FLOAT32, FLOAT64)
 _ONE_THREAD_MAX = 1 << 20  # multiplications; finding the limit on threads would take a part of their time
 _RESULT_ELEMENTS_MAX = 1 << 28  # a request explains a larger one that does not fit
 
 _first_byte = ctypes.c_char.from_buffer
+_form_of = operator.attrgetter("shape", "dtype")
 
 Shape = tuple[int, ...]
 
@@ -80,22 +84,53 @@ def multiply(a: Any, b: Any, out: NDArray[Any] | None, limit: Callable[[], int],
     return out if compute(_address(a), _address(b), _address(out), limit() if is_large else 1, report) else None
 
 
-def average(
-    values: list[Value], weights: ArrayLike | None, limit: Callable[[], int], report: Any
-) -> NDArray[Any] | None:
-    """The values have one shape, unless they have labels."""
-    count, dtype, addresses = len(values), values[0].dtype, []
-    for value in values:
-        array = value.array()
-        if value.axes or value.dtype != dtype or not array.flags.c_contiguous or is_file(array):
+def _contiguous_addresses(arrays: list[NDArray[Any]]) -> list[int] | None:
+    """Returns None unless all are in C order."""
+    try:
+        return list(map(ctypes.addressof, map(_first_byte, arrays)))
+    except (TypeError, ValueError):  # One is read-only, empty, or not in that order.
+        return list(map(_address, arrays)) if all(array.flags.c_contiguous for array in arrays) else None
+
+
+def _array_of(term: Any) -> Any:
+    """Returns the array of an ordinary tensor in RAM, and anything else as it is."""
+    torch = sys.modules.get("torch")
+    if torch is not None and type(term) is torch.Tensor:
+        with contextlib.suppress(TypeError, RuntimeError):  # It is elsewhere, sparse, or needs a gradient.
+            return term.numpy()
+    return term
+
+
+class Mean:
+    """Weighted means of `count` terms each, such as those of a model's entries. Only one thread may use it."""
+
+    def __init__(self, count: int, weights: ArrayLike | None, limit: Callable[[], int], report: Any) -> None:
+        given = None if weights is None else real_array(weights)
+        self._has_valid_weights = given is None or given.shape == (count,)
+        self._addresses = (ctypes.c_void_p * count)()
+        self._sum = ShortSum(count=count, terms=self._addresses)
+        if given is not None and self._has_valid_weights:
+            self._sum.weights = (ctypes.c_double * count)(*given.tolist())
+        self._limit, self._report = limit, report
+
+    @functools.cached_property
+    def _threads(self) -> int:
+        return self._limit()
+
+    def __call__(self, terms: list[Any]) -> NDArray[Any] | None:
+        if type(terms[0]) is not np.ndarray:
+            terms = list(map(_array_of, terms))
+        if set(map(type, terms)) != {np.ndarray} or not self._has_valid_weights:
             return None
-        addresses.append(_address(array))
-    given = None if weights is None else real_array(weights)
-    if dtype not in _FLOATS or (given is not None and given.shape != (count,)):
-        return None
-    mean = np.empty(values[0].shape, dtype)
-    terms = (ctypes.c_void_p * count)(*addresses)
-    factors = None if given is None else (ctypes.c_double * count)(*given.tolist())
-    threads = limit() if mean.size * count > _ONE_THREAD_MAX else 1
-    described = ShortSum(mean.size, count, terms, factors, dtype == FLOAT64)
-    return mean if local_api().gradwire_compute_sum(described, _address(mean), threads, report) else None
+        forms = list(map(_form_of, terms))
+        shape, dtype = forms[0]
+        if dtype not in _FLOATS or forms.count(forms[0]) < len(forms):
+            return None
+        addresses = _contiguous_addresses(terms)
+        if addresses is None or (may_be_file(terms[0].nbytes) and any(map(is_file, terms))):
+            return None
+        mean = np.empty(shape, dtype)
+        self._addresses[:] = addresses
+        self._sum.elements, self._sum.f64 = mean.size, dtype == FLOAT64
+        threads = self._threads if mean.size * len(terms) > _ONE_THREAD_MAX else 1
+        return mean if local_api().gradwire_compute_sum(self._sum, _address(mean), threads, self._report) else None
