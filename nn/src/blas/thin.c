@@ -50,6 +50,7 @@ struct product {
 /* Known at compile time. */
 struct shape {
     size_t rows, wide;
+    bool is_full; /* the last vector has all its lanes; false: that is unknown */
 };
 
 /* ---------- tiles ---------- */
@@ -89,12 +90,14 @@ INLINE void store_tile(const struct tile *tile, vec sums[ROWS_MAX][WIDE], struct
 INLINE void add_term(const struct tile *tile, const real *a, const real *b,
                      vec sums[ROWS_MAX][WIDE], struct shape shape)
 {
+    const real *last = b + (shape.wide - 1) * VEC;
     vec row[WIDE];
 
     UNROLL
     for (size_t v = 0; v + 1 < shape.wide; v++)
         row[v] = vec_load(b + v * VEC);
-    row[shape.wide - 1] = vec_load_some(b + (shape.wide - 1) * VEC, first_lanes(tile->last_lanes));
+    row[shape.wide - 1] =
+        shape.is_full ? vec_load(last) : vec_load_some(last, first_lanes(tile->last_lanes));
     UNROLL
     for (size_t i = 0; i < shape.rows; i++) {
         const vec factor = vec_all(a[i * tile->of_a.row]);
@@ -116,6 +119,10 @@ INLINE void run_tile(const struct tile *tile, struct shape shape)
         UNROLL
         for (size_t v = 0; v < shape.wide; v++)
             sums[i][v] = vec_all(0);
+    }
+    for (size_t i = 0; shape.is_full && i < shape.rows; i++) {
+        prefetch_near((uintptr_t)(tile->c + i * tile->c_row));
+        prefetch_near((uintptr_t)(tile->c + i * tile->c_row + COLUMNS - 1));
     }
     for (size_t first = 0; first < tile->terms; first += LINE, ahead += tile->ahead_step) {
         UNROLL
@@ -140,7 +147,7 @@ typedef void tile_fn(const struct tile *tile);
     static void tile_##rows##_##wide(const struct tile *tile)                                      \
     {                                                                                              \
         if (FITS(rows, wide))                                                                      \
-            run_tile(tile, (struct shape){rows, wide});                                            \
+            run_tile(tile, (struct shape){rows, wide, false});                                     \
     }
 #define TILES(rows)                                                                                \
     TILE(rows, 1)                                                                                  \
@@ -156,6 +163,12 @@ TILES(3);
 TILES(4);
 TILES(6);
 TILES(8);
+
+/* Nearly all tiles of a large product have this shape. */
+static void full_tile(const struct tile *tile)
+{
+    run_tile(tile, (struct shape){6, WIDE, true});
+}
 
 /* By rows, and then by vectors less one. */
 static tile_fn *const *const tiles[] = {
@@ -260,7 +273,7 @@ INLINE void multiply_panel(const struct product *product, const struct part *par
         tile.a = a + i * product->of_a.row;
         tile.c = product->c + i * product->of_c.row + part->left;
         set_prefetch(&tile, i, rows);
-        tiles[rows][wide - 1](&tile);
+        (rows == 6 && part->columns == COLUMNS ? full_tile : tiles[rows][wide - 1])(&tile);
     }
 }
 
@@ -440,16 +453,16 @@ INLINE void run_dot_rows(struct product group, size_t rows)
     size_t left = group.n;
 
     for (; left >= WIDE; left -= WIDE) {
-        run_dots(&group, (struct shape){rows, WIDE});
+        run_dots(&group, (struct shape){rows, WIDE, false});
         group.b += WIDE * group.of_b.column;
         group.c += WIDE * group.of_c.column;
     }
     if (left == 1)
-        run_dots(&group, (struct shape){rows, 1});
+        run_dots(&group, (struct shape){rows, 1, false});
     else if (WIDE > 2 && left == 2)
-        run_dots(&group, (struct shape){rows, 2});
+        run_dots(&group, (struct shape){rows, 2, false});
     else if (WIDE > 3 && left == 3)
-        run_dots(&group, (struct shape){rows, 3});
+        run_dots(&group, (struct shape){rows, 3, false});
 }
 
 static void run_all_dots(struct product rest)
