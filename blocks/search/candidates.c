@@ -14,6 +14,7 @@ enum {
     DOUBTFUL_MAX = 128,
     SCREENED_SPARE_MAX = 40, /* further places for the wider margins of 8 bits */
     PART_LEN = 320 << 10,    /* of the other side's rows, which stay in the L2 cache */
+    LONG_ROW_VALUES = 512,   /* the CPU's own prefetching follows such a row */
     SHARING_MIN = 3          /* scores for each row that is fetched, from which parts are faster */
 };
 
@@ -21,14 +22,25 @@ enum {
  * than this many of them.  It is never further than two. */
 static const float likely_margins = 1.125F;
 
+/* A full list may have to be scored.  For long rows that costs so much that a list had better wait
+ * for good matches, in as much memory as the row takes.  A device's tile has too many rows for
+ * that. */
+static size_t screened_spare(const struct block *block)
+{
+    if (!filter_may_screen(block))
+        return 0;
+    if (block->k >= LONG_ROW_VALUES && !block->has_device)
+        return block->k * sizeof(float) / sizeof(struct candidate);
+    return min(4 * (size_t)block->search.top, SCREENED_SPARE_MAX);
+}
+
 void candidates_lay_out(struct candidates *candidates, const struct search_filter *filter,
                         enum block_side side, struct scratch_layout *layout)
 {
     const struct block *block = filter->block;
     const size_t rows = filter->sides[side].count, columns = filter->sides[!side].count;
     const size_t top = block->search.top;
-    const size_t spare = SPARE + (filter_may_screen(block) ? min(4 * top, SCREENED_SPARE_MAX) : 0);
-    const size_t capacity = min(2 * top + spare, columns);
+    const size_t capacity = min(2 * top + SPARE + screened_spare(block), columns);
 
     *candidates = (struct candidates){.filter = filter, .appended_max = top > 1 ? capacity : 0};
     candidates->own = &filter->sides[side];
@@ -251,6 +263,43 @@ static void add_to_heap(const struct candidates *candidates, size_t position,
         replace_last(candidates, position, candidate);
 }
 
+static bool may_score_roughly(const struct candidates *candidates)
+{
+    return candidates->filter->method.kernel && !candidates->own->supports &&
+           rough_score_suits(candidates->filter->block);
+}
+
+/* Scores the `top` likeliest candidates.  Most others fail a rough score against the worst of
+ * those, and then count as scored, and as lower than any bound. */
+static void rule_out_unlikely(const struct candidates *candidates, size_t position)
+{
+    struct candidate *all = list_at(candidates, position);
+    const size_t count = candidates->lists[position].count;
+    const size_t top = candidates->filter->block->search.top;
+    struct scored_pair pairs[DOUBTFUL_MAX];
+    float bounds[DOUBTFUL_MAX];
+    size_t scored_count = 0, waiting = 0;
+
+    score_reaching(candidates, position, last_key(candidates, position, 0));
+    for (size_t i = 0; i < count; i++)
+        if (!isnan(all[i].score))
+            candidates->keys[scored_count++] = match_bound_of(all[i].score);
+    if (scored_count < top)
+        return;
+    const float bound = candidates_key_of_rank(candidates->keys, scored_count, top - 1);
+    for (size_t i = 0; i < count; i++) {
+        pairs[waiting] =
+            (struct scored_pair){&candidates->own->rows[position],
+                                 &candidates->other->rows[all[i].position], &all[i].score};
+        bounds[waiting] = bound;
+        waiting += isnan(all[i].score) != 0;
+        if (waiting == DOUBTFUL_MAX || i + 1 == count) {
+            rough_score_rule_out(candidates->filter->block, pairs, bounds, waiting);
+            waiting = 0;
+        }
+    }
+}
+
 /* Leaves at most `top` candidates, by their exact scores.  That many become a heap. */
 static void break_ties(struct candidates *candidates, size_t position)
 {
@@ -260,6 +309,8 @@ static void break_ties(struct candidates *candidates, size_t position)
     const size_t top = block->search.top;
     size_t count = 0;
 
+    if (block->k >= LONG_ROW_VALUES && may_score_roughly(candidates))
+        rule_out_unlikely(candidates, position);
     score_reaching(candidates, position, -INFINITY);
     for (size_t i = 0; i < list->count; i++)
         if (all[i].score >= (double)list->bound)
@@ -412,8 +463,8 @@ void candidates_score(const struct candidates *candidates, const _Atomic bool *i
     const size_t rows = candidates->own->count, columns = candidates->other->count;
     const size_t cached_rows = PART_LEN / (block->k * block_item(block)) + 1;
     const size_t part_rows = gains_by_parts(candidates, cached_rows) ? cached_rows : columns;
-    const bool scores_roughly = part_rows < columns && candidates->filter->method.kernel &&
-                                !candidates->own->supports && rough_score_suits(block);
+    const bool is_quick_to_read = part_rows < columns || block->k >= LONG_ROW_VALUES;
+    const bool scores_roughly = is_quick_to_read && may_score_roughly(candidates);
     struct doubtful_batch doubtful = {.count = 0};
     struct batch batch = {.count = 0};
 

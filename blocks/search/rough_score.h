@@ -5,7 +5,7 @@
 /*
  * A second test for a pair that has survived screening in 8 bits only because of its margins.  It
  * sums the score's terms in float32, which takes a fraction of the time of an exact score if both
- * rows are in the cache.
+ * rows are in the cache, or long.
  */
 
 #include <blocks/search/exact_score.h>
