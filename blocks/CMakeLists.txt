@@ -13,10 +13,10 @@ set_source_files_properties(band_sum.c elements.c search/exact_score.c search/pr
 set_source_files_properties(file_fingerprint.c matrix_file.c PROPERTIES COMPILE_DEFINITIONS _GNU_SOURCE)
 target_sources(blocks PRIVATE integer_product.c)
 set_source_files_properties(integer_product.c PROPERTIES COMPILE_OPTIONS "-O3;-fno-trapping-math")
-target_sources(blocks PRIVATE search/best_matches.c search/cluster_centre.c search/cluster_pairs.c search/cluster_search.c search/device_rows.c search/device_screen.c search/exact_grid.c search/few_rows.c search/row_clusters.c search/zero_ties.c)
-set_source_files_properties(search/cluster_centre.c search/cluster_pairs.c search/exact_grid.c search/few_rows.c search/row_clusters.c search/zero_ties.c
+target_sources(blocks PRIVATE search/best_matches.c search/cluster_centre.c search/cluster_pairs.c search/cluster_search.c search/device_rows.c search/device_screen.c search/exact_grid.c search/few_rows.c search/in_place.c search/row_clusters.c search/zero_ties.c)
+set_source_files_properties(search/cluster_centre.c search/cluster_pairs.c search/exact_grid.c search/few_rows.c search/in_place.c search/row_clusters.c search/zero_ties.c
   PROPERTIES COMPILE_OPTIONS "-O3;-fno-trapping-math")
-set_property(SOURCE search/exact_score.c APPEND PROPERTY COMPILE_OPTIONS -fno-math-errno)
+set_property(SOURCE search/exact_score.c search/in_place.c APPEND PROPERTY COMPILE_OPTIONS -fno-math-errno)
 target_compile_options(blocks PRIVATE -ffp-contract=off)
 target_link_libraries(blocks PUBLIC cluster nn train PRIVATE gradwire_options m)
 

@@ -38,7 +38,7 @@ size_t cluster_search_lay_out(struct cluster_search *search, struct search_filte
 
 bool cluster_search_find(struct cluster_search *search)
 {
-    if (may_have_clusters(search->filter->block))
+    if (may_have_clusters(search->filter->block) && !search->filter->is_in_place)
         row_clusters_find(&search->clusters, search->filter);
     return search->clusters.count > 0;
 }

@@ -25,6 +25,8 @@ enum {
     LANES = 16
 };
 
+static_assert((int)IN_PLACE_QUERIES_MAX < (int)FILTER_SCREENED_MIN, "no method needs a sample");
+
 static bool is_direct(const struct block *block)
 {
     return block->m <= DIRECT_ROWS_MAX && !block->symmetric && !block->mirrored &&
@@ -90,6 +92,7 @@ void filter_lay_out(struct search_filter *filter, const struct block *block,
     filter->centre = scratch_take(layout, block->k, sizeof(double));
     filter->sums = scratch_take(layout, block->search.is_checked ? block->k : 0, sizeof(double));
     filter->band_vectors = filter->sides[BLOCK_B].vectors;
+    in_place_lay_out(&filter->in_place, block, band, layout);
     if (filter_may_screen(block)) {
         filter->packed = scratch_take(layout, packed_rows(block->k), screen_packed_len(block->k));
         filter->marks = scratch_take(layout, SCREEN_ROWS * FILTER_MARK_WORDS, sizeof(uint64_t));
@@ -240,8 +243,29 @@ static void prepare_row(const struct search_filter *filter, const struct filter_
 static void list_row(const struct block *block, const struct filter_side *side, size_t idx)
 {
     side->indices[idx] = (uint32_t)idx;
-    side->biases[idx] = side->margins[idx] = 0;
     side->rows[idx] = exact_score_row(block, side->operand, idx);
+}
+
+static void list_without_margin(const struct block *block, const struct filter_side *side,
+                                size_t idx)
+{
+    list_row(block, side, idx);
+    side->biases[idx] = side->margins[idx] = 0;
+}
+
+static struct in_place_rows rows_in_place(const struct search_filter *filter, enum block_side side,
+                                          struct filter_band band)
+{
+    const struct filter_side *own = &filter->sides[side];
+    const float *values = (const float *)own->operand + band.first * filter->block->k;
+
+    return (struct in_place_rows){values, band.count, own->biases + band.first,
+                                  own->margins + band.first};
+}
+
+static bool converts_rows(const struct search_filter *filter)
+{
+    return !filter->is_in_place && !is_direct(filter->block);
 }
 
 void filter_start(struct search_filter *filter, const void *const operands[2])
@@ -252,10 +276,13 @@ void filter_start(struct search_filter *filter, const void *const operands[2])
 
     a->operand = operands[BLOCK_A];
     b->operand = operands[BLOCK_B];
-    if (is_direct(block)) {
+    filter->is_in_place = in_place_start(
+        &filter->in_place, rows_in_place(filter, BLOCK_A, (struct filter_band){0, a->count}),
+        b->operand);
+    if (!converts_rows(filter)) {
         a->scale = b->scale = 1;
         for (size_t idx = 0; idx < a->count; idx++)
-            list_row(block, a, idx);
+            (filter->is_in_place ? list_row : list_without_margin)(block, a, idx);
         return;
     }
     const size_t sample_count =
@@ -344,7 +371,7 @@ void filter_prepare(struct search_filter *filter, struct filter_method method)
     filter->bands[BLOCK_B] = method.kernel ? packed_rows(method.width) : FILTER_BAND;
     if (method.kernel)
         filter_round(filter, BLOCK_A, all, rounded_row(filter, 0), screen_row_len(method.width));
-    else if (!is_direct(filter->block))
+    else if (converts_rows(filter))
         filter_convert(filter, BLOCK_A, all, filter->sides[BLOCK_A].vectors);
 }
 
@@ -375,7 +402,7 @@ void filter_load(const struct search_filter *filter, struct filter_band b)
 
         filter_round(filter, BLOCK_B, b, bytes, screen_row_len(method.width));
         method.kernel->pack(bytes, b.count, method.width, filter->packed);
-    } else if (!is_direct(block) && !block->symmetric) {
+    } else if (converts_rows(filter) && !block->symmetric) {
         filter_convert(filter, BLOCK_B, b, filter->band_vectors);
     }
 }
@@ -454,7 +481,7 @@ static void score_directly(const struct search_filter *filter, struct filter_ban
         const size_t next = min(b.first + j + PREFETCH_ROWS, sides[BLOCK_B].count - 1);
 
         exact_score_prefetch((const uint8_t *)sides[BLOCK_B].operand + next * row_len, row_len);
-        list_row(filter->block, &sides[BLOCK_B], b.first + j);
+        list_without_margin(filter->block, &sides[BLOCK_B], b.first + j);
         for (size_t i = 0; i < sides[BLOCK_A].count; i++) {
             const double score = exact_score(filter->block, sides[BLOCK_A].rows[i],
                                              sides[BLOCK_B].rows[b.first + j]);
@@ -464,16 +491,36 @@ static void score_directly(const struct search_filter *filter, struct filter_ban
     }
 }
 
-bool filter_multiply(const struct search_filter *filter, struct filter_band a, struct filter_band b)
+bool filter_multiply(struct search_filter *filter, struct filter_band a, struct filter_band b)
 {
     const bool is_same = filter->block->symmetric && a.first == b.first && a.count == b.count;
 
+    if (filter->is_in_place) {
+        memset(filter->sides[BLOCK_B].rows + b.first, 0, b.count * sizeof(struct scored_row));
+        in_place_multiply(&filter->in_place, rows_in_place(filter, BLOCK_B, b), filter->products);
+        return true;
+    }
     if (is_direct(filter->block)) {
         score_directly(filter, b);
         return true;
     }
     return filter_multiply_vectors(filter, vectors_of(filter, BLOCK_A, a),
                                    vectors_of(filter, BLOCK_B, b), is_same);
+}
+
+void filter_list_marked(const struct search_filter *filter, struct filter_band b,
+                        const uint64_t marks[FILTER_MARK_WORDS])
+{
+    const struct filter_side *side = &filter->sides[BLOCK_B];
+
+    for (size_t word = 0; word < FILTER_MARK_WORDS; word++) {
+        for (uint64_t bits = marks[word]; bits; bits &= bits - 1) {
+            const size_t idx = b.first + 64 * word + (size_t)__builtin_ctzll(bits);
+
+            if (!side->rows[idx].values)
+                list_row(filter->block, side, idx);
+        }
+    }
 }
 
 double filter_product_error(const struct block *block)

@@ -24,13 +24,15 @@
  *
  * One centre cannot suit several tight clusters, so cluster_search.h takes those over.
  *
- * For one or two queries, converting a row of B costs more than scoring it.  The products are then
- * the keys of the exact scores, and need no margins.
+ * Few queries multiply the rows of B as they are, if those allow it (in_place.h).  Otherwise, for
+ * one or two queries, converting a row costs more than scoring it.  The products are then the keys
+ * of the exact scores, and need no margins.
  */
 
 #include <blocks/scratch.h>
 #include <blocks/screen.h>
 #include <blocks/search/exact_score.h>
+#include <blocks/search/in_place.h>
 #include <blocks/search/principal_axes.h>
 
 enum {
@@ -77,6 +79,9 @@ struct search_filter {
     double *sums;                /* (k), for the check */
     float *products, *partial;   /* (band, band) */
     float *band_vectors;         /* (band, k) */
+
+    bool is_in_place; /* B's `indices` and `rows` are then set only by filter_list_marked */
+    struct in_place in_place;
 
     bool are_rows_listed;
     bool may_use_device;
@@ -131,8 +136,11 @@ void filter_load(const struct search_filter *filter, struct filter_band b);
 /* Without a kernel.  Sets `products` to (a.count, b.count), for the current band of B.  If a
  * symmetric block's bands are the same, that holds only above the diagonal.  false: they have
  * failed the check. */
-bool filter_multiply(const struct search_filter *filter, struct filter_band a,
-                     struct filter_band b);
+bool filter_multiply(struct search_filter *filter, struct filter_band a, struct filter_band b);
+
+/* If it is_in_place.  Lists the rows of this band of B that have a mark. */
+void filter_list_marked(const struct search_filter *filter, struct filter_band b,
+                        const uint64_t marks[FILTER_MARK_WORDS]);
 
 /* The most by which the product of two float32 vectors errs, as a share of their lengths' product.
  * It includes the rounding of their values to float32. */

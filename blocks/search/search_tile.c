@@ -341,8 +341,11 @@ static bool scan_row(struct search *search, size_t in_a, struct filter_band b,
         candidates_seed(&search->candidates[BLOCK_A], in_a, &line, rest.first);
         line.limit = search->limits[BLOCK_A][in_a];
     }
-    return !filter_mark(&line, new_marks) ||
-           visit_marks(search, in_a, &line, rest.first, 0, new_marks);
+    if (!filter_mark(&line, new_marks))
+        return true;
+    if (search->filter.is_in_place)
+        filter_list_marked(&search->filter, rest, new_marks);
+    return visit_marks(search, in_a, &line, rest.first, 0, new_marks);
 }
 
 static bool scan_strip(struct search *search, struct filter_band a, struct filter_band b)
@@ -380,7 +383,7 @@ static bool scan_unfiltered(struct search *search, struct filter_band a, struct 
 
 static bool scan_bands(struct search *search, struct filter_band a, struct filter_band b)
 {
-    const struct search_filter *filter = &search->filter;
+    struct search_filter *filter = &search->filter;
 
     if (search->zero_ties.is_enough)
         return scan_unfiltered(search, a, b);
@@ -570,6 +573,7 @@ static bool search_many_rows(struct scratch *scratch, const struct block *block,
         search_loose_rows(&search, &layout);
     if (search.has_lost_device)
         return search_many_rows(scratch, block, operands, task, false);
+    task->has_usual_rows = search.filter.in_place.usual_count == block->n;
     return !search.lacks_memory && !is_cancelled(&search);
 }
 

@@ -30,6 +30,7 @@ struct search_task {
 
     struct match_list *list;
     size_t capacity;
+    bool has_usual_rows; /* it has seen that B has neither a bad value nor a zero row */
 };
 
 /* The memory that a thread needs for the tile: scratch, widened operands and matches. */

@@ -151,6 +151,7 @@ struct operation {
     _Atomic uint64_t blocks, done; /* any thread may read these as its progress */
     uint64_t remote_blocks, repeated, bytes_sent;
     struct operation_usage usage;
+    _Atomic bool may_have_unusual_rows; /* SEARCH: some tile here has not set has_usual_rows */
 
     /* The dispatcher's. */
     struct operation *next;

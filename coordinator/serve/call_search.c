@@ -2,6 +2,7 @@
 #include <coordinator/serve/call_search.h>
 
 #include <blocks/search/few_rows.h>
+#include <blocks/search/in_place.h>
 #include <coordinator/dispatch/block_plan.h>
 #include <coordinator/dispatch/tile_io.h>
 #include <coordinator/search/match_store.h>
@@ -54,7 +55,8 @@ struct call_search {
     struct match_store *store;
     struct match_io store_io;
     bool is_direct; /* each tile has the final matches of its rows, so there is no store */
-    bool scores_show_bad_values; /* of A, which is then surveyed only if there is such a score */
+    /* By side.  It is surveyed after the tiles, and only if they have met something unusual. */
+    bool is_surveyed_last[2];
     _Atomic bool has_bad_score;
     int err; /* the errno of finishing or reading the store */
     uint64_t capacity;
@@ -175,9 +177,8 @@ static void deliver(struct call_search *search, struct delivery *delivery)
         flush(delivery, &delivery->writers[i]);
 }
 
-static const char *finish(struct operation *operation)
+static const char *deliver_all(struct call_search *search)
 {
-    struct call_search *search = operation->matches.context;
     struct call_operands *operands = search->operands;
 
     if (search->added > search->capacity)
@@ -386,9 +387,10 @@ static bool plan_distinct(struct call_search *search, struct service_reply *repl
 
 static bool examine(struct call_search *search, struct service_reply *reply)
 {
-    const bool is_valid =
-        (search->scores_show_bad_values || check_values(search, BLOCK_A, reply)) &&
-        (search->operation->block.symmetric || check_values(search, BLOCK_B, reply));
+    const bool *is_last = search->is_surveyed_last;
+    const bool skips_b = search->operation->block.symmetric || is_last[BLOCK_B];
+    const bool is_valid = (is_last[BLOCK_A] || check_values(search, BLOCK_A, reply)) &&
+                          (skips_b || check_values(search, BLOCK_B, reply));
     double expected = 0;
 
     if (search->is_direct)
@@ -407,12 +409,16 @@ static const char *prepare(struct operation *operation)
     return examine(search, &search->refusal) ? NULL : "the search was refused";
 }
 
-static const char *check_scores(struct operation *operation)
+static const char *finish(struct operation *operation)
 {
     struct call_search *search = operation->matches.context;
-    const bool is_valid = !search->has_bad_score || check_values(search, BLOCK_A, &search->refusal);
+    const bool is_suspect[] = {search->has_bad_score, operation->may_have_unusual_rows};
 
-    return is_valid ? NULL : "the search was refused";
+    for (enum block_side side = BLOCK_A; side <= BLOCK_B; side++)
+        if (search->is_surveyed_last[side] && is_suspect[side] &&
+            !check_values(search, side, &search->refusal))
+            return "the search was refused";
+    return search->is_direct ? NULL : deliver_all(search);
 }
 
 static bool revise(struct operation *operation)
@@ -446,7 +452,7 @@ static bool takes_long_to_examine(const struct call_search *search)
         const bool may_be_read = search->views[side].surveyed_k != block->k ||
                                  distinct_search_compares(&search->distinct, side);
 
-        if (side == BLOCK_A && search->scores_show_bad_values)
+        if (search->is_surveyed_last[side])
             continue;
         if (may_be_read && block_len(block, side) > INLINE_SURVEY_LEN_MAX)
             return true;
@@ -510,12 +516,28 @@ static bool scores_show_bad_values(const struct call_search *search)
     return few_rows_suit(&smallest.block);
 }
 
+/* For few queries, a survey of B would take as long as the search.  The store keeps the matches
+ * until B has passed.  With a threshold, a bad value could end the search with too many. */
+static bool tiles_show_bad_values(const struct call_search *search)
+{
+    const struct operation *operation = search->operation;
+    const struct block *block = &operation->block;
+
+    if (operation->where != OPERATION_LOCAL || operation->kept[BLOCK_B] ||
+        distinct_search_compares(&search->distinct, BLOCK_B))
+        return false;
+    return block->search.top > 0 && block->stored[BLOCK_B] == BLOCK_WIDE && in_place_suits(block) &&
+           (!search->is_direct || search->service->has_new_results);
+}
+
 static struct match_io matches_of(struct call_search *search)
 {
+    const bool *is_last = search->is_surveyed_last;
+
     if (search->is_direct) {
         return (struct match_io){.add = write_directly,
                                  .bounds = give_no_bounds,
-                                 .finish = search->scores_show_bad_values ? check_scores : NULL,
+                                 .finish = is_last[BLOCK_A] || is_last[BLOCK_B] ? finish : NULL,
                                  .context = search};
     }
     return (struct match_io){
@@ -548,7 +570,8 @@ struct call_search *call_search_open(struct call_operands *operands, struct regi
     operation->starts_with_bounds = has_both;
     operation->may_seed_bounds = true;
     search->is_direct = can_write_directly(search);
-    search->scores_show_bad_values = scores_show_bad_values(search);
+    search->is_surveyed_last[BLOCK_A] = scores_show_bad_values(search);
+    search->is_surveyed_last[BLOCK_B] = tiles_show_bad_values(search);
     search->found.matches = search->is_direct ? search->capacity : 0;
     operation->matches = matches_of(search);
     for (enum block_side side = BLOCK_A; side <= BLOCK_B; side++)

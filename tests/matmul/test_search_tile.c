@@ -309,6 +309,42 @@ START_TEST(search__equals_a_brute_force)
 }
 END_TEST
 
+START_TEST(in_place__equals_a_brute_force)
+{
+    static const size_t sizes[][3] = {{1, 530, 32}, {4, 70, 45}, {11, 40, 130}};
+
+    state += (uint64_t)_i;
+    for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++) {
+        const enum data_kind kind = (enum data_kind)(_i / METRICS);
+
+        set_block(RECTANGLE, (enum search_metric)(_i % METRICS), sizes[i][0], sizes[i][1],
+                  sizes[i][2]);
+        block.f64 = false;
+        fill(kind);
+        for (size_t at = 0; kind == OUTLIERS && at < block.m * block.k; at++)
+            ((float *)values[BLOCK_A])[at] = (float)draw_value(PLAIN, 0, 0);
+        assert_all_modes();
+        if (kind == PLAIN || kind == OUTLIERS)
+            ck_assert_int_eq(task.has_usual_rows, kind == PLAIN);
+    }
+}
+END_TEST
+
+/* The rows differ in their last bits, so float32 cannot order them. */
+START_TEST(in_place__separates_near_ties)
+{
+    float *b = (float *)values[BLOCK_B];
+
+    set_block(RECTANGLE, (enum search_metric)_i, 3, 200, 500);
+    block.f64 = false;
+    fill(PLAIN);
+    for (size_t i = block.k; i < block.n * block.k; i++)
+        b[i] = b[i % block.k] * (1 + 3e-7F * b[i]);
+    assert_all_modes();
+    ck_assert(task.has_usual_rows);
+}
+END_TEST
+
 START_TEST(search__covers_several_bands)
 {
     set_block((enum shape)_i, (enum search_metric)_i, 590, 515, 3);
@@ -361,6 +397,23 @@ START_TEST(screening__covers_wide_rows)
     block.search.top = 40;
     fill(PLAIN);
     force_screening(block.k);
+    assert_exact();
+}
+END_TEST
+
+/* A long row's list is full of pairs that 8 bits cannot separate.  Rough scores then thin it out,
+ * as they do under a bound. */
+START_TEST(screening__scores_long_rows_roughly)
+{
+    set_block(RECTANGLE, (enum search_metric)(_i % METRICS), 64, 300, 512);
+    block.f64 = false;
+    block.search.top = 3;
+    fill(_i / METRICS ? LOOSE_CLUSTERS : PLAIN);
+    force_screening(block.k);
+    forced.ratio = 0.5;
+    assert_exact();
+    for (size_t i = 0; i < task.list->count; i++)
+        bounds[task.list->all[i].row] = match_bound_of(task.list->all[i].score);
     assert_exact();
 }
 END_TEST
@@ -837,10 +890,13 @@ int main(int argc, char **argv)
 
     tcase_add_checked_fixture(tcase, set_up, tear_down);
     tcase_add_loop_test(tcase, search__equals_a_brute_force, 0, METRICS * DATA_KINDS);
+    tcase_add_loop_test(tcase, in_place__equals_a_brute_force, 0, METRICS * DATA_KINDS);
+    tcase_add_loop_test(tcase, in_place__separates_near_ties, 0, METRICS);
     tcase_add_loop_test(tcase, search__covers_several_bands, 0, SHAPES);
     tcase_add_loop_test(tcase, screening__equals_a_brute_force, 0, METRICS * DATA_KINDS);
     tcase_add_loop_test(tcase, screening__finds_a_match_that_rounding_puts_far_behind, 0, 2);
     tcase_add_loop_test(large, screening__covers_wide_rows, 0, SHAPES);
+    tcase_add_loop_test(large, screening__scores_long_rows_roughly, 0, 2 * METRICS);
     tcase_add_loop_test(large, axes__equal_a_brute_force, 0, DATA_KINDS);
     tcase_add_loop_test(tcase, axes__margins_cover_what_shortening_loses, 0, 8);
     tcase_add_loop_test(large, method__suits_the_data, 0, 5);

@@ -56,7 +56,8 @@ if(NOT GRADWIRE_SANITIZE)
   serve_test(forks forked_workers)
   foreach(case thin_shapes_with_each_kernel bits_of_the_command few_rows best_of_few_rows no_copy_and_no_process
       other_blas_is_left_alone threads_and_forks small_stack ctrl_c whole_models numpy_functions_and_restarts
-      fork_during_the_first_use bad_values_among_few_rows refused_search_keeps_out)
+      fork_during_the_first_use bad_values_among_few_rows bad_values_for_few_queries refused_search_keeps_out
+      entries_of_any_layout)
     serve_test(in_process ${case})
   endforeach()
   serve_test(device_searches searches_on_a_device long)
@@ -95,7 +96,8 @@ endif()
 gradwire_label(long serve_c_client serve_failures_and_reloads serve_images serve_queue_and_drain
   serve_shared_layers serve_status_drain_stop serve_switched_during_load)
 if(NOT GRADWIRE_SANITIZE)
-  gradwire_label(long serve_bad_values_among_few_rows serve_bands serve_best_of_few_rows
+  gradwire_label(long serve_bad_values_among_few_rows serve_bad_values_for_few_queries
+    serve_bands serve_best_of_few_rows
     serve_bits_of_the_command serve_broadcasts_are_not_copied serve_caching serve_ctrl_c serve_few_rows
     serve_few_values serve_forked_workers serve_later_address_limits serve_later_signal_handlers
     serve_local_nodes_leave_memory_for_matrices serve_matrices_share_the_budget serve_memmap_layouts

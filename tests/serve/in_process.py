@@ -125,6 +125,26 @@ def bad_values_among_few_rows():
             expect.assertRaisesRegex(gradwire.InputError, message, gradwire.nearest, a, b, top=top, metric=metric)
 
 
+def bad_values_for_few_queries():
+    """The tiles reveal them, and the zero rows. Rows far from the origin take a different method."""
+    for metric, (m, n, top), (dtype, offset) in itertools.product(
+        ("cosine", "dot", "euclidean"),
+        ((1, 50, 3), (9, 9000, 1), (2, 9000, 600)),
+        (("f4", 0), ("f2", 0), ("f4", 1000)),
+    ):
+        a, b = integers((m, 33), dtype) + offset, integers((n, 33), dtype) + offset
+        for row, value in ((0, np.inf), (n // 2, -np.inf), (n - 1, np.nan)):
+            bad = b.copy()
+            bad[row, 32] = value
+            message = rf"b\[{row}, 32\] is {value}"
+            expect.assertRaisesRegex(gradwire.InputError, message, gradwire.nearest, a, bad, top=top, metric=metric)
+        b[n - 2] = 0
+        with expect.assertWarnsRegex(RuntimeWarning, rf"1 in b \(the first is row {n - 2}\)"):
+            gradwire.nearest(a, b, top=top)
+        products = a.astype("f8") @ b.astype("f8").T
+        same(gradwire.nearest(a, b, top=top, metric="dot").indices, np.argsort(-products, kind="stable")[:, :top])
+
+
 def refused_search_keeps_out():
     a, b = integers((9000, 20)), integers((16, 20))
     with e2e.Place(1, 1) as place, gradwire.Cluster(Service(place, "--standalone", 0).socket) as cluster:
@@ -136,6 +156,14 @@ def refused_search_keeps_out():
             with expect.assertRaisesRegex(gradwire.InputError, r"a\[8999, 2\] is nan"):
                 nearest(a, b, top=1, metric="dot", out=earlier)
             same(earlier, expected)
+            for rows in (50, 9000):
+                query, corpus = integers((1, 40)), integers((rows, 40))
+                earlier = nearest(-query, corpus, top=1)
+                expected = [array.copy() for array in earlier]
+                corpus[-1, 2] = np.nan
+                with expect.assertRaisesRegex(gradwire.InputError, rf"b\[{rows - 1}, 2\] is nan"):
+                    nearest(query, corpus, top=1, out=earlier)
+                same(earlier, expected)
 
 
 def best_of_few_rows():
@@ -290,6 +318,22 @@ def whole_models():
         service.stop()
 
 
+def entries_of_any_layout():
+    """Only the last model has the unusual entry."""
+    first, last = integers((6, 4)), integers((6, 4))
+    read_only = last.copy()
+    read_only.flags.writeable = False
+    unaligned = np.frombuffer(bytearray(b"0" + last.tobytes()), "f4", offset=1).reshape(6, 4)
+    forms = [last, read_only, unaligned, np.asfortranarray(last), last.repeat(2, axis=1)[:, ::2], last.tolist()]
+    forms += [last.astype(dtype) for dtype in (">f4", "f8", "f2", "i4")]
+    means = gradwire.average([dict.fromkeys(range(len(forms)), first), dict(enumerate(forms))], [1, 3])
+    same(list(means.values()), [(first + 3 * last) / 4] * len(forms))
+    with expect.assertRaisesRegex(gradwire.InputError, r"entry \['v'\] has the shape \(6, 4\) in model 1"):
+        gradwire.average([{"w": first}, {"w": last, "v": last}])
+    with expect.assertRaisesRegex(gradwire.InputError, "masked"):
+        gradwire.average([{"w": first}, {"w": np.ma.masked_less(last, 0)}])
+
+
 def numpy_functions_and_restarts():
     a, x, stack = integers((30, 20)), integers(20), integers((2, 3, 4))
     with e2e.Place(1, 1) as place:
@@ -335,6 +379,7 @@ if __name__ == "__main__":
         bits_of_the_command,
         few_rows,
         bad_values_among_few_rows,
+        bad_values_for_few_queries,
         refused_search_keeps_out,
         best_of_few_rows,
         no_copy_and_no_process,
@@ -344,5 +389,6 @@ if __name__ == "__main__":
         fork_during_the_first_use,
         ctrl_c,
         whole_models,
+        entries_of_any_layout,
         numpy_functions_and_restarts,
     )

@@ -14,6 +14,7 @@ struct local_search {
     struct block_data data;
     const char *error;
     float *bounds; /* owned, once it is loaded */
+    bool has_usual_rows;
 };
 
 /* The columns of a mirrored tile come after its rows, so the matches stay in order. */
@@ -92,6 +93,7 @@ static bool compute(struct local_search *search, bool is_checked)
     search->tile.block.search.is_checked = is_checked;
     if (!tile_compute(search->io->context, &search->tile, &data))
         search->error = operation_no_memory;
+    search->has_usual_rows = task.has_usual_rows;
     const bool is_complete =
         !search->error && task.list->status == MATCHES_COMPLETE && pass_on(search, task.list);
     free(task.list);
@@ -115,6 +117,8 @@ const char *search_io_compute(struct tile_io *io, uint64_t idx)
         load_panels(&search);
         is_complete = compute(&search, false);
     }
+    if (!search.has_usual_rows)
+        io->operation->may_have_unusual_rows = true;
     free(search.bounds);
     return is_complete ? report_merged(&search, idx) : search.error;
 }
