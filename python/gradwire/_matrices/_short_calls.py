@@ -84,7 +84,7 @@ def multiply(a: Any, b: Any, out: NDArray[Any] | None, limit: Callable[[], int],
     return out if compute(_address(a), _address(b), _address(out), limit() if is_large else 1, report) else None
 
 
-def _contiguous_addresses(arrays: list[NDArray[Any]]) -> list[int] | None:
+def _contiguous_addresses(arrays: list[NDArray[Any]]) -> list[Any] | None:
     """Returns None unless all are in C order."""
     try:
         return list(map(ctypes.addressof, map(_first_byte, arrays)))
