@@ -2,6 +2,7 @@
 #include <coordinator/matmul/match_formats.h>
 
 #include <cluster/runtime/process.h>
+#include <coordinator/store/float_text.h>
 #include <coordinator/store/npz_writer.h>
 
 #include <assert.h>
@@ -75,8 +76,15 @@ static int print_header(const struct match_result *result, FILE *stream)
 static int print_match(const struct match_result *result, struct match match, FILE *stream)
 {
     const uint32_t rows[] = {match.row, match.column};
+    char text[3 * FLOAT_TEXT_MAX];
+    size_t len = 0;
 
-    if (fprintf(stream, "%u,%u,%.*g", match.row, match.column, DBL_DECIMAL_DIG, match.score) < 0)
+    for (size_t i = 0; i < 2; i++) {
+        len += index_text(rows[i], text + len);
+        text[len++] = ',';
+    }
+    len += double_text(match.score, text + len);
+    if (fwrite_unlocked(text, 1, len, stream) < len)
         return errno;
     for (size_t i = 0; i < 2; i++) {
         const int err = result->ids[i] ? row_ids_print(result->ids[i], rows[i], ",", stream) : 0;

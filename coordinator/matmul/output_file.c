@@ -100,6 +100,9 @@ static int print_scratch(const struct product_dir *dir, int (*print)(void *conte
         close(fd);
         return ENOMEM;
     }
+    char buffer[128 << 10]; /* A system call for every block would cost more than printing. */
+
+    setvbuf(stream, buffer, _IOFBF, sizeof buffer);
     int err = print(context, stream);
     if (!err && (fflush(stream) != 0 || fsync(fd) < 0))
         err = errno;

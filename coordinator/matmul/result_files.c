@@ -5,10 +5,10 @@
 #include <cluster/runtime/process.h>
 #include <cluster/util/numbers.h>
 #include <coordinator/matmul/output_file.h>
+#include <coordinator/store/float_text.h>
 
 #include <errno.h>
 #include <fcntl.h>
-#include <float.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,6 +18,7 @@
 
 enum {
     PRINTED_AT_ONCE = 8192, /* elements */
+    PRINTED_TEXT_LEN = 4096,
     SHORT_ROW_LEN = 128 << 10,
     UNPACKED_LEN = 16 << 20,     /* at once */
     UNPACKED_ROW_LEN = 512 << 10 /* so that a read still takes 32 rows of a tile */
@@ -310,11 +311,30 @@ static int print_row_id(const struct result_files *files, size_t row, FILE *csv)
     return !err && fputc(',', csv) == EOF ? errno : err;
 }
 
+/* Values of one row, each with the character that follows it. */
+static int print_values(const double *values, size_t count, bool is_double, bool ends_row,
+                        FILE *csv)
+{
+    char text[PRINTED_TEXT_LEN];
+    size_t len = 0;
+
+    for (size_t i = 0; i < count; i++) {
+        len += is_double ? double_text(values[i], text + len)
+                         : float_text((float)values[i], text + len);
+        text[len++] = ends_row && i + 1 == count ? '\n' : ',';
+        if (i + 1 == count || len + FLOAT_TEXT_MAX > sizeof text) {
+            if (fwrite_unlocked(text, 1, len, csv) < len)
+                return errno;
+            len = 0;
+        }
+    }
+    return 0;
+}
+
 static int print_elements(void *context, FILE *csv)
 {
     const struct result_files *files = context;
     const size_t count = elements(files), cols = files->layout.rank == 2 ? files->layout.cols : 1;
-    const int digits = is_f64(files) ? DBL_DECIMAL_DIG : FLT_DECIMAL_DIG;
     struct matrix_file c = matrix_file_flat(files->c.fd, is_f64(files), count);
     double values[PRINTED_AT_ONCE];
 
@@ -331,18 +351,18 @@ static int print_elements(void *context, FILE *csv)
             return err;
         if (process_stop_requested())
             return ECANCELED;
-        for (size_t i = 0; i < part; i++) {
-            const bool ends_row = (done + i + 1) % cols == 0;
+        for (size_t i = 0; !err && i < part;) {
+            const size_t row_left = cols - (done + i) % cols;
+            const size_t run = row_left < part - i ? row_left : part - i;
 
-            if (files->row_ids && (done + i) % cols == 0)
+            if (files->row_ids && row_left == cols)
                 err = print_row_id(files, (done + i) / cols, csv);
-            if (err)
-                return err;
-            if (fprintf(csv, "%.*g%c", digits, values[i], ends_row ? '\n' : ',') < 0)
-                return errno;
+            if (!err)
+                err = print_values(values + i, run, is_f64(files), run == row_left, csv);
+            i += run;
         }
     }
-    return 0;
+    return err;
 }
 
 static int read_elements(void *context, uint64_t first, size_t count, void *out)

@@ -4,6 +4,7 @@
 #include <coordinator/store/float_text.h>
 
 #include <check.h>
+#include <float.h>
 #include <math.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -71,11 +72,26 @@ static void expect_printf(float value)
     snprintf(expected, sizeof expected, "%.9g", (double)value);
     if (strcmp(found, expected) != 0) /* a passing assertion costs a system call */
         ck_assert_str_eq(found, expected);
+    if (!isnan(value) && strtof(found, NULL) != value)
+        ck_abort_msg("%s does not read back as %a", found, (double)value);
+}
+
+static void expect_printf_of_double(double value)
+{
+    char found[FLOAT_TEXT_MAX], expected[FLOAT_TEXT_MAX];
+
+    found[double_text(value, found)] = '\0';
+    snprintf(expected, sizeof expected, "%.17g", value);
+    if (strcmp(found, expected) != 0)
+        ck_assert_str_eq(found, expected);
+    if (!isnan(value) && strtod(found, NULL) != value)
+        ck_abort_msg("%s does not read back as %a", found, value);
 }
 
 START_TEST(float_text__is_that_of_printf)
 {
-    static const float special[] = {0.0f, -0.0f, INFINITY, 1234567.125f, 1234567.375f, 0.5f, 100};
+    static const float special[] = {0.0f, -0.0f,     INFINITY, 1234567.125f, 1234567.375f, 0.5f,
+                                    100,  -INFINITY, FLT_MAX,  -FLT_MIN,     FLT_TRUE_MIN};
 
     for (size_t i = 0; i < sizeof special / sizeof *special; i++)
         expect_printf(special[i]);
@@ -96,6 +112,50 @@ START_TEST(float_text__is_that_of_printf)
 }
 END_TEST
 
+START_TEST(double_text__is_that_of_printf)
+{
+    static const double special[] = {0.0, -0.0,    INFINITY, -INFINITY,
+                                     NAN, DBL_MAX, -DBL_MIN, DBL_TRUE_MIN};
+    uint64_t state = 1;
+
+    for (size_t i = 0; i < sizeof special / sizeof *special; i++)
+        expect_printf_of_double(special[i]);
+    for (int exponent = -20; exponent <= 20; exponent++) {
+        const double power = pow(10, exponent);
+
+        expect_printf_of_double(nextafter(power, 0));
+        expect_printf_of_double(power);
+        expect_printf_of_double(-nextafter(power, INFINITY));
+    }
+    for (int i = 0; i < 40000; i++) {
+        double any;
+
+        state = state * 6364136223846793005U + 1442695040888963407U;
+        memcpy(&any, &state, sizeof any);
+        if (i % 16 == 0) {
+            expect_printf_of_double(any);
+            expect_printf_of_double(ldexp((double)(state >> 12), DBL_MIN_EXP - DBL_MANT_DIG));
+        }
+        /* Short significands give ties and trailing zeros. */
+        expect_printf_of_double(ldexp((double)(state >> 11), i % 89 - 80));
+        expect_printf_of_double(-ldexp((double)(state >> (11 + i % 53)), -(i % 31)));
+    }
+}
+END_TEST
+
+START_TEST(index_text__is_that_of_printf)
+{
+    char found[FLOAT_TEXT_MAX], expected[FLOAT_TEXT_MAX];
+
+    for (uint64_t value = 0; value <= UINT32_MAX; value += 1 + value / 1000) {
+        found[index_text((uint32_t)value, found)] = '\0';
+        snprintf(expected, sizeof expected, "%u", (unsigned)value);
+        if (strcmp(found, expected) != 0)
+            ck_assert_str_eq(found, expected);
+    }
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("prediction_numbers");
@@ -107,6 +167,8 @@ int main(void)
                         sizeof widths / sizeof *widths);
     tcase_add_test(tcase, probabilities__of_nan_are_nan);
     tcase_add_test(tcase, float_text__is_that_of_printf);
+    tcase_add_test(tcase, double_text__is_that_of_printf);
+    tcase_add_test(tcase, index_text__is_that_of_printf);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_NORMAL);
     const int failed = srunner_ntests_failed(runner);
