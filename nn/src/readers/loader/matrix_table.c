@@ -4,6 +4,7 @@
 
 #include "../io/foreign.h"
 #include "../table/encode.h"
+#include "../text/short_number.h"
 #include "matrix_columns.h"
 #include "matrix_lines.h"
 #include "nn/internal/formula_guard.h"
@@ -307,7 +308,8 @@ static bool next_element(struct nn_matrix_table *table, double *out)
 
     if (++table->column == table->columns.count)
         table->column = 0;
-    if (nn_cell_number(cell, table->frame.decimal, out))
+    if (short_number(cell.at, cell.len, table->frame.decimal, out) ||
+        nn_cell_number(cell, table->frame.decimal, out))
         return true;
     *out = nn_cell_boolean(cell);
     return *out >= 0;
@@ -326,7 +328,7 @@ int nn_matrix_table_read(struct nn_matrix_table *table, void *out, size_t count,
             ((double *)out)[i] = value;
         else
             ((float *)out)[i] = (float)value;
-        table->has_fractions |= value > floor(value);
+        table->has_fractions = table->has_fractions || value > floor(value);
     }
     return NN_OK;
 }

@@ -434,15 +434,20 @@ static size_t take_short_numbers(struct frame *frame, struct pass *pass,
 {
     const size_t width = pass->has_markers ? idx : frame->width;
     const char decimal = frame->decimal;
+    const bool is_matrix = frame->load->is_matrix;
 
     for (; idx < width; idx++) {
         struct frame_column *column = &frame->columns[idx];
         const struct cell *cell = &record->cells[idx];
-        double value;
+        /* A matrix keeps no cells in this pass, so values only matter until they set both flags. */
+        const bool needs_value = !is_matrix || !column->is_not_binary || !column->is_rounded;
+        double value = 0;
 
         if (column->type == COLUMN_TEXT || column->as_text || column->numbers == 0)
             break;
-        const enum number_form form = short_number(cell->at, cell->len, decimal, &value);
+        const enum number_form form = needs_value
+                                          ? short_number(cell->at, cell->len, decimal, &value)
+                                          : nn_number_form(cell->at, cell->len, decimal);
         if (form == NUMBER_NONE)
             break;
         column->may_have_codes |= cell_has_leading_zero(*cell);

@@ -3,7 +3,12 @@
 
 #include <assert.h>
 
-enum { LEN_MAX = NUMBER_DIGITS_MAX + NUMBER_SCALE_MAX };
+enum {
+    LEN_MAX = NUMBER_DIGITS_MAX + NUMBER_SCALE_MAX,
+    EXACT_SCALE_MAX = 22, /* a double holds 5^22 */
+    /* Up to 53 would do, but the 16 or 17 digits of printed doubles should all take one branch. */
+    EXACT_BITS = 46
+};
 
 __extension__ typedef unsigned __int128 uint128;
 
@@ -29,7 +34,7 @@ static double divide_exactly(uint64_t digits, uint64_t fives, size_t scale)
     return (double)(int64_t)(quotient | has_remainder) * power_of_two(down - up - 62 - (int)scale);
 }
 
-double nn_number_scaled(uint64_t digits, size_t scale)
+static inline double scaled(uint64_t digits, size_t scale)
 {
     static const uint64_t fives[NUMBER_SCALE_MAX + 1] = {
         1,
@@ -63,48 +68,80 @@ double nn_number_scaled(uint64_t digits, size_t scale)
     };
 
     assert(scale <= NUMBER_SCALE_MAX);
+    if (digits >> EXACT_BITS == 0 && scale <= EXACT_SCALE_MAX)
+        return (double)(int64_t)digits / (double)(int64_t)fives[scale] * power_of_two(-(int)scale);
     return digits > 0 ? divide_exactly(digits, fives[scale], scale) : 0;
 }
 
-/* Appends digits to *value, which may wrap around, and returns where they end. */
-static inline const char *take_digits(const char *at, const char *end, uint64_t *value)
+double nn_number_scaled(uint64_t digits, size_t scale)
+{
+    return scaled(digits, scale);
+}
+
+struct long_number {
+    const char *mark; /* the only character that is no digit; NULL: there is none so far */
+    uint64_t digits;
+    bool needs_digits;
+};
+
+/* Appends the last `count` of eight bytes.  false: there is a second mark, or an overflow. */
+static inline bool take_word(struct long_number *number, const char *at, size_t count)
 {
     static const uint64_t tens[BYTES_AT_ONCE + 1] = {1,      10,      100,      1000,     10000,
                                                      100000, 1000000, 10000000, 100000000};
-    size_t count = BYTES_AT_ONCE;
+    uint64_t word = (bytes_load(at) ^ bytes_all('0')) & UINT64_MAX << 8 * (BYTES_AT_ONCE - count);
+    const uint64_t others = bytes_above(word, 9);
 
-    while (at < end && count == BYTES_AT_ONCE) {
-        /* The text has more than eight bytes, so its last eight can be read. */
-        const size_t left = (size_t)(end - at), len = left < BYTES_AT_ONCE ? left : BYTES_AT_ONCE;
-        const uint64_t bytes = bytes_load(at + len - BYTES_AT_ONCE) >> 8 * (BYTES_AT_ONCE - len);
-        const uint64_t digits = bytes ^ bytes_all('0'), others = bytes_above(digits, 9);
-
-        count = others ? bytes_first(others) : BYTES_AT_ONCE;
-        if (count > 0)
-            *value = *value * tens[count] + value_of_eight(digits << 8 * (BYTES_AT_ONCE - count));
-        at += count;
+    if (others) {
+        if (number->mark || (others & (others - 1)) != 0)
+            return false;
+        number->mark = at + bytes_first(others);
+        word = without_mark(word, others);
+        count--;
     }
-    return at;
+    if (!number->needs_digits)
+        return true;
+    return !__builtin_mul_overflow(number->digits, tens[count], &number->digits) &&
+           !__builtin_add_overflow(number->digits, value_of_eight(word), &number->digits);
+}
+
+/* The words begin at fixed places, so no branch depends on the exact number of digits. */
+__attribute__((always_inline)) static inline enum number_form read_long(const char *at, size_t len,
+                                                                        char decimal, double *out)
+{
+    struct long_number number = {.needs_digits = out != NULL};
+    size_t done = BYTES_AT_ONCE;
+
+    assert(len > BYTES_AT_ONCE);
+    if (len > LEN_MAX || !take_word(&number, at, BYTES_AT_ONCE))
+        return NUMBER_NONE;
+    for (; len - done > BYTES_AT_ONCE; done += BYTES_AT_ONCE) {
+        if (!take_word(&number, at + done, BYTES_AT_ONCE))
+            return NUMBER_NONE;
+    }
+    if (!take_word(&number, at + len - BYTES_AT_ONCE, len - done))
+        return NUMBER_NONE;
+    const size_t fraction = number.mark ? (size_t)(at + len - number.mark) - 1 : 0;
+
+    if ((number.mark && *number.mark != decimal) || fraction > NUMBER_SCALE_MAX)
+        return NUMBER_NONE;
+    if (out)
+        *out = scaled(number.digits, fraction);
+    return number.mark ? form_with_mark(at[0], len - fraction - 1, fraction) : NUMBER_WHOLE;
 }
 
 enum number_form nn_number_long(const char *at, size_t len, char decimal, double *out)
 {
-    const char *end = at + len;
-    uint64_t digits = 0;
+    assert(out);
+    return read_long(at, len, decimal, out);
+}
 
-    assert(len > BYTES_AT_ONCE);
-    if (len > LEN_MAX)
-        return NUMBER_NONE;
-    const char *mark = take_digits(at, end, &digits);
-    const size_t whole = (size_t)(mark - at), fraction = mark < end ? len - whole - 1 : 0;
-    size_t significant = whole + fraction;
+enum number_form nn_number_form(const char *at, size_t len, char decimal)
+{
+    const size_t sign_len = len > 0 && at[0] == '-', rest = len - sign_len;
+    double value;
 
-    if (mark < end && (*mark != decimal || take_digits(mark + 1, end, &digits) < end))
-        return NUMBER_NONE;
-    for (const char *c = at; significant > NUMBER_DIGITS_MAX && (*c == '0' || *c == decimal); c++)
-        significant -= *c == '0';
-    if (significant > NUMBER_DIGITS_MAX || fraction > NUMBER_SCALE_MAX)
-        return NUMBER_NONE;
-    *out = nn_number_scaled(digits, fraction);
-    return mark < end ? form_with_mark(at[0], whole, fraction) : NUMBER_WHOLE;
+    if (rest > BYTES_AT_ONCE && rest <= NUMBER_DIGITS_MAX)
+        return read_long(at + sign_len, rest, decimal, NULL);
+    return short_number(at, len, decimal, &value);
 }

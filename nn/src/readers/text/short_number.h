@@ -24,6 +24,9 @@ double nn_number_scaled(uint64_t digits, size_t scale);
 /* Digits with at most one decimal mark, of any length.  NUMBER_NONE also if they are too many. */
 enum number_form nn_number_long(const char *at, size_t len, char decimal, double *out);
 
+/* What short_number returns, in less time. */
+enum number_form nn_number_form(const char *at, size_t len, char decimal);
+
 /* Each byte holds a digit's value, and the lowest byte is the first. */
 static inline uint64_t value_of_eight(uint64_t digits)
 {
@@ -31,6 +34,14 @@ static inline uint64_t value_of_eight(uint64_t digits)
     const uint64_t fours = (pairs * (100 << 16 | 1)) >> 16 & UINT64_C(0x0000ffff0000ffff);
 
     return (fours * (UINT64_C(10000) << 32 | 1)) >> 32;
+}
+
+/* Moves the digits before the marked byte into its place, which leaves a leading zero. */
+static inline uint64_t without_mark(uint64_t digits, uint64_t mark)
+{
+    const uint64_t before = (mark >> 7) - 1, after = ~(mark | (mark - 1));
+
+    return (digits & before) << 8 | (digits & after);
 }
 
 /* Of a number with a decimal mark, and so many digits before and after it. */
@@ -59,10 +70,8 @@ static inline enum number_form unsigned_number(const char *at, size_t len, char 
     const size_t fraction = BYTES_AT_ONCE - 1 - bytes_first(others), whole = len - 1 - fraction;
     if ((others & (others - 1)) != 0 || at[whole] != decimal || len == 1)
         return NUMBER_NONE;
-    const uint64_t before = (others >> 7) - 1, after = ~(others | (others - 1));
     /* Both operands of the division are exact, so the quotient is correctly rounded. */
-    *out = (double)(int64_t)value_of_eight((digits & before) << 8 | (digits & after)) /
-           powers[fraction];
+    *out = (double)(int64_t)value_of_eight(without_mark(digits, others)) / powers[fraction];
     return form_with_mark(at[0], whole, fraction);
 }
 
