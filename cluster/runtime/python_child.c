@@ -15,7 +15,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { EXIT_NOT_FOUND = 127, STOP_POLL_MS = 100 };
+enum { EXIT_NOT_FOUND = 127, STOP_POLL_MS = 100, PIPE_LEN = 1 << 20 };
 
 bool python_command_open(struct python_command *command, const char *verb)
 {
@@ -101,6 +101,8 @@ int python_child_open(struct python_child *child, const struct python_command *c
         return ENOMEM;
     if (pipe2(ends, O_CLOEXEC) < 0)
         return errno;
+    /* If the system refuses, the two processes only take turns more often. */
+    fcntl(ends[0], F_SETPIPE_SZ, PIPE_LEN);
     const pid_t pid = start_python(command->words, input, ends[1], shared);
     const int err = pid < 0 ? errno : 0;
 

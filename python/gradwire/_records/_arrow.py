@@ -75,18 +75,30 @@ def _describe(array: Any) -> Column:
     return Column(Kind.NUMBERS, dtype, dtype.kind != "f", cells)
 
 
+def _numbers(array: Any, dtype: np.dtype[Any]) -> NDArray[Any]:
+    """to_numpy would import pandas, which takes longer than reading most files."""
+    return np.frombuffer(array.buffers()[1], dtype, len(array), array.offset * dtype.itemsize)
+
+
+def _flattened(array: Any) -> Any:
+    """Returns the elements of equally long lists, or the array. Its own methods would import pyarrow.compute."""
+    if not _is_list(array.type) or array.null_count:
+        return array
+    if _pyarrow().types.is_fixed_size_list(array.type):
+        return array.values.slice(array.offset * array.type.list_size, len(array) * array.type.list_size)
+    offsets = _numbers(array.offsets, np.dtype(f"i{array.offsets.type.bit_width // 8}"))
+    return array if np.ptp(np.diff(offsets)) else array.values.slice(offsets[0], offsets[-1] - offsets[0])
+
+
 def _values(array: Any) -> NDArray[Any] | list[Any]:
     """Anything but equally many numbers in every row goes cell by cell, which also finds the row at fault."""
-    flat = array
-    if _is_list(array.type) and not array.null_count and len(array.value_lengths().unique()) == 1:
-        flat = array.flatten()
+    flat = _flattened(array)
     dtype = _number_dtype(flat.type)
     if flat.null_count or dtype is None or not len(flat):
         return list(array.to_pylist())
     if dtype.kind == "b":
         flat = flat.cast("uint8")
-    # to_numpy would import pandas, which takes longer than reading most files.
-    return np.frombuffer(flat.buffers()[1], dtype, len(flat), flat.offset * dtype.itemsize).reshape(len(array), -1)
+    return _numbers(flat, dtype).reshape(len(array), -1)
 
 
 class _ColumnarFile(Source):

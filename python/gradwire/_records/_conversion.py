@@ -87,7 +87,7 @@ class _Conversion:
                 parts.append(_matrix(cells, width, subject, batch).astype(self._dtype, copy=False))
                 if self._request.search:
                     _check_finite(parts[-1], subject, batch)
-            yield np.hstack(parts), batch
+            yield parts[0] if len(parts) == 1 else np.hstack(parts), batch
 
     def _keep(self, source: Source) -> Survey:
         """Converts the file at once, which saves parsing it again."""

@@ -48,5 +48,5 @@ class Stream:
 
     def rows(self, values: "NDArray[Any]", ids: Sequence[bytes]) -> None:
         self.line(f"rows {len(values)}")
-        self._pipe.write(values.tobytes())
+        self._pipe.write(values.ravel().data)
         self._pipe.write(b"".join(name + b"\0" for name in ids))
