@@ -81,7 +81,7 @@ include(cmake/gpu.cmake)
 # ---------- the readers ----------
 
 nn_library(nn_readers STATIC)
-nn_sources(nn_readers readers/text cell.c date.c names.c notes.c short_number.c spelling.c words.c)
+nn_sources(nn_readers readers/text cell.c date.c names.c notes.c number_list.c short_number.c spelling.c words.c)
 nn_sources(nn_readers readers/io array.c array_file.c encoding.c file.c file_hash.c foreign.c
   gunzip.c idx.c image.c npy.c npyhead.c npz_arrays.c safetensors.c table.c)
 nn_sources(nn_readers readers/data classes.c layout.c load.c log_factor.c schema.c site_rows.c

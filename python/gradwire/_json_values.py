@@ -34,11 +34,13 @@ class JsonValues:
         if len(rest) > RECORD_MAX:
             raise InputError(f"the record in line {self.line} has over {RECORD_MAX:,} characters, which is the limit")
         more = self._file.read(max(self._piece_len, len(rest)))
+        more += self._file.readline(2 * _PIECE_LEN)  # A record that is cut off would be parsed twice.
         self._text, self._index = rest + more, 0
         return bool(more)
 
     def _move_to(self, index: int) -> None:
-        self.line += self._text.count("\n", self._index, index)
+        if (first := self._text.find("\n", self._index, index)) >= 0:  # Finding is much faster than counting.
+            self.line += self._text.count("\n", first, index)
         self._index = index
 
     def _peek(self) -> str:

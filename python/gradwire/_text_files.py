@@ -32,7 +32,7 @@ _MARKS = {
     codecs.BOM_UTF16_LE: "utf-16",
     codecs.BOM_UTF16_BE: "utf-16",
 }
-_HEAD_LEN, _PIECE_LEN = 4096, 1 << 20
+_HEAD_LEN, _PIECE_LEN = 4096, 1 << 16
 INVALID = re.compile("[\udc80-\udcff]")  # what a byte becomes that the encoding does not allow
 
 
@@ -44,15 +44,17 @@ def open_bytes(path: Path) -> Any:
 
 def _first_line_not_utf8(path: Path) -> int:
     """Returns 0 if the whole file is UTF-8."""
-    decoder, line = codecs.getincrementaldecoder("utf-8")(), 1
+    decoder, pieces = codecs.getincrementaldecoder("utf-8")(), 0
     with open_bytes(path) as file:
         try:
             while piece := file.read(_PIECE_LEN):
                 decoder.decode(piece)
-                line += piece.count(b"\n")
+                pieces += 1
             decoder.decode(b"", final=True)
         except UnicodeDecodeError as error:
-            return line + error.object.count(b"\n", 0, error.start)
+            file.seek(0)  # Counting lines takes longer than decoding, so a valid file does without it.
+            earlier = sum(file.read(_PIECE_LEN).count(b"\n") for _ in range(pieces))
+            return 1 + earlier + error.object.count(b"\n", 0, error.start)
     return 0
 
 

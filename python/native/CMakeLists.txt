@@ -21,12 +21,13 @@ set_source_files_properties(cards.c memory.c model.c predict.c sample_file.c PRO
 add_compute_library(gradwire_files sample_file.c)
 
 # The coordinator's Python child loads this one, so it is small, and never has a sanitizer.
-add_library(gradwire_suspects SHARED ../../nn/src/readers/loader/suspects.c)
-target_include_directories(gradwire_suspects PRIVATE ../../nn/include)
-target_link_libraries(gradwire_suspects PRIVATE m)
-set_target_properties(gradwire_suspects PROPERTIES LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/lib)
-add_dependencies(coordinator gradwire_suspects)
-add_dependencies(gradwire_compute gradwire_suspects)
+add_library(gradwire_records SHARED ../../nn/src/readers/loader/suspects.c ../../nn/src/readers/text/number_list.c
+  ../../nn/src/readers/text/short_number.c)
+target_include_directories(gradwire_records PRIVATE ../../nn/include)
+target_link_libraries(gradwire_records PRIVATE m)
+set_target_properties(gradwire_records PROPERTIES LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/lib)
+add_dependencies(coordinator gradwire_records)
+add_dependencies(gradwire_compute gradwire_records)
 
 # Matrices take the code of the service's client and of the service; see matrices/local_service.h.
 add_library(compute_matrices OBJECT matrices/card_product.c matrices/local_devices.c matrices/local_run.c
@@ -48,6 +49,6 @@ if(TARGET rdt_shared)
   set(wheel_only COMPONENT python EXCLUDE_FROM_ALL)
   install(TARGETS coordinator node RUNTIME DESTINATION gradwire/bin ${wheel_only})
   install(FILES $<TARGET_FILE:gradwire> DESTINATION gradwire/lib RENAME libgradwire.so ${wheel_only})
-  install(TARGETS gradwire_compute gradwire_files gradwire_suspects LIBRARY DESTINATION gradwire/lib ${wheel_only})
+  install(TARGETS gradwire_compute gradwire_files gradwire_records LIBRARY DESTINATION gradwire/lib ${wheel_only})
   install(FILES $<TARGET_FILE:rdt_shared> DESTINATION gradwire/lib RENAME librdt.so ${wheel_only})
 endif()

@@ -548,6 +548,12 @@ def archive_names():
                           "pax": member.tobuf(tarfile.PAX_FORMAT)})
 
 
+def number_lists():
+    put("number_list", {"plain": "0.5, -0.012345678901234567,7,-0]", "rare": "1e-05, 2.5E+300, 4.9e-324,1e999]",
+                        "long": "0.12345678901234567890123456789012]", "point": "1.e5]", "zero": "-01.5]",
+                        "hex": "0x1p3]", "comma": "1,]", "cut": "1.5, 2", "many": "1," * 16 + "1]"})
+
+
 def record_files():
     head = "{'descr': '%s', 'fortran_order': False, 'shape': %s, }"
     vectors = npy(head % ("<f2", (2, 2)), bytes(8))
@@ -830,7 +836,7 @@ def main():
     for write in (decisions, frame, framing, tunnel, sharing, handshake, encrypted, files, split, panels, service, match_store,
                   endpoint, texts, command_lines, cluster_messages, collective, coordinator, configs,
                   arrays, safetensors, idx, csv, tables, schemas, archives, images, codecs, segments, feeds, federated, secagg,
-                  net_record, library, record_files, archive_names):
+                  net_record, library, record_files, archive_names, number_lists):
         write()
     print(f"{sum(1 for _ in CORPUS.rglob('seed-*'))} seeds")
 

@@ -28,7 +28,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import torch
 from gradwire import InputError
-from gradwire._records import _kept_rows, _source
+from gradwire._records import _json, _kept_rows, _source, _vector_decoder
 from gradwire._records._conversion import FORMATS, convert
 from gradwire._records._stream import Stream
 
@@ -490,13 +490,25 @@ class Readers(unittest.TestCase):
         self.assertNotIn("doubt", read("parquet", first, wider, vectors="x0:x11").log)
         self.assertNotIn("doubt", read("parquet", first, titled).log)
 
+    def test_slices_of_a_stored_batch_keep_their_rows(self):
+        for kind in (pa.list_(pa.float32()), pa.large_list(pa.float32()), pa.list_(pa.float32(), X.shape[1])):
+            content = arrow_stream({"embedding": pa.array(X.tolist(), kind)})
+            with mock.patch.object(_source, "_BATCH_ROWS_MAX", 7):
+                np.testing.assert_array_equal(read("arrow", content).values, X)
+
+    def test_invalid_utf8_is_located_far_into_a_file(self):
+        content = b'{"embedding": [0.5, 1.5]}\n' * 9000 + b'{"id": "\xff"}\n'
+        for data in (content, gzip.compress(content)):
+            with self.assertRaisesRegex(InputError, "line 9001 is not UTF-8"):
+                read("json", data)
+
     def test_json_is_parsed_once(self):
         rows = np.tile(X, (9, 4)).tolist()  # The text exceeds the first buffer several times.
         vectors = {f"doc{number}": row for number, row in enumerate(rows)}
         records = [{"id": name, "embedding": row} for name, row in vectors.items()]
         decode = json.JSONDecoder.raw_decode
 
-        def counting(decoder, text, start):
+        def counting(decoder, text, start=0):
             end = len(text)
             try:
                 value, end = decode(decoder, text, start)
@@ -511,6 +523,60 @@ class Readers(unittest.TestCase):
                     result = read("json", content, content, output=OUTPUT)
                 self.assertEqual((result.values.tolist(), result.ids), (rows * 2, [*vectors] * 2))
                 self.assertLess(sum(parsed), 2.4 * len(text))  # The first records are also read as a sample.
+
+    def test_numbers_in_json_lines_are_those_of_python(self):
+        rng = np.random.default_rng(SEED)
+        anything = rng.integers(0, 0x7FF << 52, 400).view("f8")
+        usual = rng.standard_normal(400) * 10.0 ** rng.integers(-9, 19, 400)
+        rows = [list(map(form.format, usual)) for form in ("{}", "{:.6f}", "{:.17f}", "{:.25f}", "{:.8E}")]
+        rows += [
+            list(map(str, values)) for values in (anything, usual.astype("f4"), rng.integers(-(2**63), 2**63, 400))
+        ]
+        rows.append(["5e-324", "-1.7976931348623157e308", "-0.0", "-0", "9007199254740993"] * 80)
+        lines = [f'{{"id": 7, "reply": {{"embedding": [{", ".join(row)}]}}}}\n' for row in rows]
+        expected = np.array([[float(value) for value in json.loads(line)["reply"]["embedding"]] for line in lines])
+        decoder = _vector_decoder.VectorDecoder("reply.embedding", _json._fields)
+        for line in lines:
+            self.assertIsInstance(decoder.raw_decode(line)[0]["reply"]["embedding"], np.ndarray)
+        self.assertEqual(read("json", "".join(lines), id="none").values.tobytes(), expected.tobytes())
+
+    def test_fuzzed_json_lines_give_what_pythons_decoder_gives(self):
+        def outcome(text):
+            try:
+                result = read("json", text, search=False)
+                said = result.values.tobytes(), result.ids, result.log
+            except InputError as error:
+                said = str(error)
+            return re.sub(r"/\S*/part0", "", repr(said))
+
+        vector = '"embedding": [0.5, -12.25, 3e-7]'
+        start = "".join(f'{{"id": "a{row}", {vector}}}\n' for row in range(ROWS))
+        plain = f'{{"id": "b", {vector}, "more": 1}}'
+        lines = [
+            *(
+                plain.replace("0.5", word)
+                for word in "01 1. .5 +1 1e 1.e5 0x1p3 - NaN 1e999 -Infinity true [1]".split()
+            ),
+            plain.replace("0.5", "9" * 400),
+            f'{{"id": "b", {vector}, "embedding": [1, 2, 3]}}',
+            f'{{"id": "b", {vector}, "embedding": NaN}}',
+            f'{{"id": {{{vector}}}, "embedding": [1, 2, 3]}}',
+            f'{{"id": [{{{vector}}}, 1], "embedding": [1, 2, 3]}}',
+            f'{{"id": NaN, {vector}}}',
+            f'{{"id": 123456789012345678901234567890, "more": 1, "more": -Infinity, {vector}}}',
+            f'{{"id": "b", {vector},\n"more": 1}}',
+            f'{{"id": "b", "embedding": [1, 2, 3]}} {plain}',
+            f'{{"id": "b", "embedding": null}} {plain}',
+        ]
+        draw = random.Random(SEED)
+        for _ in range(60):
+            place = draw.randrange(len(plain))
+            lines.append(plain[:place] + draw.choice('\n\t ",:[]{}\\-.e0ö') + plain[place + draw.randrange(2) :])
+        for line in lines:
+            text = f"{start}{line}\n\n{plain}\n"
+            with mock.patch.object(_vector_decoder.VectorDecoder, "raw_decode", json.JSONDecoder.raw_decode):
+                expected = outcome(text)
+            self.assertEqual(outcome(text), expected, line)
 
     def test_a_full_disk_is_reported_for_json(self):
         full = mock.Mock(io.BufferedRandom, **{"write.side_effect": OSError(errno.ENOSPC, "No space left on device")})

@@ -63,6 +63,8 @@ def _spark_vector(cell: dict[str, Any]) -> NDArray[Any]:
 
 def numbers_of(cell: Any) -> NDArray[Any]:
     """Returns a vector, also for a single number. An error's text continues a sentence about the cell."""
+    if isinstance(cell, np.ndarray) and cell.ndim == 1 and cell.dtype.kind == "f":
+        return cell
     if is_missing(cell):
         raise InputError("is missing; fill it in, or remove the record")
     if isinstance(cell, str):

@@ -19,7 +19,8 @@ from ..errors import InputError
 from ._cells import is_spark_vector
 from ._embeddings import EMBEDDING_LEN, MANY_NUMBERS, has_vector_name, is_usual_name, packed_len
 from ._sequential import SKIPPED_BLANK, Record, SequentialFile
-from ._source import Column, Request
+from ._source import Batch, Choice, Column, Request
+from ._vector_decoder import VectorDecoder
 
 _HEAD_LEN = 1 << 16
 _DEPTH_MAX = 16  # of the objects whose fields get names
@@ -134,6 +135,7 @@ class JsonFile(SequentialFile):
     noun = "field"
     is_typed = True
     is_parsed_once = True
+    _vector_name: str | None = None  # once it is chosen
 
     def _object(self, pairs: list[tuple[str, Any]]) -> dict[str, Any]:
         fields = dict(pairs)
@@ -142,13 +144,19 @@ class JsonFile(SequentialFile):
             self.warn(f"key {key!r:.50}", "an object repeats this key, and only its last value is read")
         return fields
 
+    def _decoder(self, *, has_lines: bool) -> json.JSONDecoder:
+        options: dict[str, Any] = {"strict": False, "object_pairs_hook": self._object}
+        if has_lines and self._vector_name is not None:
+            return VectorDecoder(self._vector_name, _fields, **options)
+        return json.JSONDecoder(**options)
+
     def _values(self) -> Iterator[tuple[str, Any]]:
-        decoder = json.JSONDecoder(strict=False, object_pairs_hook=self._object)
         with self.text() as file:
             head = file.read(_HEAD_LEN)
             file.seek(0)
             is_array = bool(re.match(r"\s*\[\s*([\[\]{]|null)", head))
             is_one_value = not (is_array or self._is_named_lines or re.search(r"[}\]]\s*\n[{\[]", head))
+            decoder = self._decoder(has_lines=not (is_array or is_one_value))
             too_deep = "its lists and objects are nested too deeply"
             reader = JsonValues(file, 0, decoder, too_deep, is_one_value=is_one_value and len(head) == _HEAD_LEN)
             if is_array:
@@ -181,6 +189,10 @@ class JsonFile(SequentialFile):
 
     def open(self, cleanup: contextlib.ExitStack) -> dict[str, Column]:
         return {name: column._replace(struct=name.rpartition(".")[0]) for name, column in super().open(cleanup).items()}
+
+    def batches(self, choice: Choice, size: int) -> Iterator[Batch]:
+        self._vector_name = next((name for name in choice.vectors if name != choice.id), None)
+        return super().batches(choice, size)
 
     def records(self) -> Iterator[Record]:
         for place, value in self._unpacked_values():

@@ -29,7 +29,7 @@ class KeptRows:
     def add(self, path: Path, values: NDArray[Any], ids: list[bytes]) -> None:
         self._offsets.setdefault(path, []).append(self._file.tell())
         try:
-            self._file.write(pickle.dumps((values, ids)))
+            pickle.dump((values, ids), self._file, protocol=5)  # This protocol does not copy an array.
             self._file.flush()
         except OSError as error:
             raise InputError(

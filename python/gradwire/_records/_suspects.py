@@ -13,7 +13,7 @@ LABELS, IDS = "l", "i"
 
 @functools.cache
 def _find() -> Any:
-    function = library("gradwire_suspects").nn_suspects_find
+    function = library("gradwire_records").nn_suspects_find
     function.restype = None
     function.argtypes = ctypes.c_char_p, ctypes.c_size_t, ctypes.c_size_t, ctypes.c_void_p, ctypes.c_char_p
     return function

@@ -4,7 +4,7 @@
 
 /*
  * Which columns of numbers may be labels or ids instead of features.  This is the rule for tables,
- * arrays and data frames alike.  The Python package loads it as libgradwire_suspects, and
+ * arrays and data frames alike.  The Python package loads it as libgradwire_records, and
  * _records/_suspects.py mirrors these declarations.
  *
  * DESIGN: a name decides first.  `label` is a label and `age` is a feature, whatever any column
