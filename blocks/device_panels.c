@@ -29,28 +29,13 @@ struct device_panels {
     pthread_mutex_t lock;
     pthread_cond_t filled, large_ended;
     uint32_t large_count;
+    uint32_t lent_count; /* including those that a thread waits for */
+    struct nn_idle_user user;
     struct nn_lane *lane;
     /* Those without an owner come first, and then the one that has been unused for longest. */
     TAILQ_HEAD(, device_panel) idle;
     struct bucket by_name[BUCKETS], by_owner[BUCKETS];
 };
-
-int device_panels_open(struct device_panels **out, struct nn_lane *lane)
-{
-    struct device_panels *panels = calloc(1, sizeof *panels);
-
-    if (!panels) {
-        nn_lane_free(lane);
-        return NN_ENOMEM;
-    }
-    pthread_mutex_init(&panels->lock, NULL);
-    pthread_cond_init(&panels->filled, NULL);
-    pthread_cond_init(&panels->large_ended, NULL);
-    panels->lane = lane;
-    TAILQ_INIT(&panels->idle);
-    *out = panels;
-    return 0;
-}
 
 static void drop_name(struct device_panel *panel)
 {
@@ -93,14 +78,57 @@ static struct device_panel *take_idle(struct device_panels *panels, struct devic
     return panel;
 }
 
+/* None is lent. */
+static void release_all(void *argument)
+{
+    struct device_panels *panels = argument;
+
+    for (struct device_panel *panel = TAILQ_FIRST(&panels->idle), *next; panel; panel = next) {
+        next = TAILQ_NEXT(panel, idle);
+        release(panels, take_idle(panels, panel));
+    }
+}
+
+/* Between these, no other thread touches the lists or the lane, not even through release_all. */
+static void enter(struct device_panels *panels)
+{
+    pthread_mutex_lock(&panels->lock);
+    if (panels->lent_count == 0)
+        nn_idle_end(&panels->user);
+}
+
+static void leave(struct device_panels *panels)
+{
+    if (panels->lent_count == 0)
+        nn_idle_begin(&panels->user);
+    pthread_mutex_unlock(&panels->lock);
+}
+
+int device_panels_open(struct device_panels **out, struct nn_lane *lane)
+{
+    struct device_panels *panels = calloc(1, sizeof *panels);
+
+    if (!panels) {
+        nn_lane_free(lane);
+        return NN_ENOMEM;
+    }
+    pthread_mutex_init(&panels->lock, NULL);
+    pthread_cond_init(&panels->filled, NULL);
+    pthread_cond_init(&panels->large_ended, NULL);
+    panels->lane = lane;
+    panels->user = (struct nn_idle_user){
+        .device = nn_lane_device(lane), .give_up = release_all, .argument = panels};
+    TAILQ_INIT(&panels->idle);
+    *out = panels;
+    return 0;
+}
+
 void device_panels_free(struct device_panels *panels)
 {
     if (!panels)
         return;
-    for (struct device_panel *panel = TAILQ_FIRST(&panels->idle), *next; panel; panel = next) {
-        next = TAILQ_NEXT(panel, idle);
-        release(panels, panel);
-    }
+    nn_idle_end(&panels->user);
+    release_all(panels);
     nn_lane_free(panels->lane);
     pthread_cond_destroy(&panels->filled);
     pthread_cond_destroy(&panels->large_ended);
@@ -201,7 +229,8 @@ int device_panels_take(struct device_panels *panels, const struct device_panel_n
     struct device_panel *panel;
     int err = 0;
 
-    pthread_mutex_lock(&panels->lock);
+    enter(panels);
+    panels->lent_count++;
     while ((panel = find(panels, name)) && !panel->is_filled)
         pthread_cond_wait(&panels->filled, &panels->lock);
     if (panel && panel->name.version != name->version) {
@@ -211,38 +240,41 @@ int device_panels_take(struct device_panels *panels, const struct device_panel_n
     *is_new = !panel;
     if (!panel) {
         err = add(panels, name, len, out);
-        if (err < 0)
+        if (err < 0) {
             *error = *nn_lane_error(panels->lane);
+            panels->lent_count--;
+        }
     } else {
         if (panel->users++ == 0)
             TAILQ_REMOVE(&panels->idle, panel, idle);
         *out = panel;
     }
-    pthread_mutex_unlock(&panels->lock);
+    leave(panels);
     return err;
 }
 
 void device_panels_end_filling(struct device_panels *panels, struct device_panel *panel,
                                bool is_filled)
 {
-    pthread_mutex_lock(&panels->lock);
+    enter(panels);
     panel->is_filled = is_filled;
     if (!is_filled)
         drop_name(panel);
     pthread_cond_broadcast(&panels->filled);
-    pthread_mutex_unlock(&panels->lock);
+    leave(panels);
 }
 
 void device_panels_return(struct device_panels *panels, struct device_panel *panel)
 {
     if (!panel)
         return;
-    pthread_mutex_lock(&panels->lock);
+    enter(panels);
+    panels->lent_count--;
     if (--panel->users == 0)
         TAILQ_INSERT_TAIL(&panels->idle, panel, idle);
     if (panel->name.owner == 0)
         forget(panels, panel);
-    pthread_mutex_unlock(&panels->lock);
+    leave(panels);
 }
 
 struct device_memory *device_panel_memory(const struct device_panel *panel)
@@ -261,14 +293,14 @@ void device_panels_forget(struct device_panels *panels, uint64_t owner)
 {
     if (!panels || owner == 0)
         return;
-    pthread_mutex_lock(&panels->lock);
+    enter(panels);
     struct device_panel *panel = LIST_FIRST(&panels->by_owner[owner % BUCKETS]);
     for (struct device_panel *next; panel; panel = next) {
         next = LIST_NEXT(panel, by_owner);
         if (panel->name.owner == owner)
             forget(panels, panel);
     }
-    pthread_mutex_unlock(&panels->lock);
+    leave(panels);
 }
 
 void device_panels_begin_large(struct device_panels *panels)

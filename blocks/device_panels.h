@@ -7,7 +7,8 @@
  *
  * DESIGN: allocating on a card is slow, and freeing waits for all of its work.  So memory that is
  * no longer needed stays here for the next panel of its size, and sizes are powers of two.  Only
- * when the device is full does a panel replace the one that has been unused for longest.
+ * when the device is full does a panel replace the one that has been unused for longest.  While
+ * none is lent, they are an idle user of the card, and all are given up when another needs memory.
  */
 
 #include <cluster/proto/tiling.h>

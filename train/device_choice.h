@@ -78,7 +78,7 @@ int chosen_device_prove(struct chosen_device *chosen, device_proof *prove, void 
 /* The process keeps the card's context and kernels for its next user. */
 void chosen_device_close(struct chosen_device *chosen);
 
-/* Closes a device that has failed or is too slow, with all idle models on its card. */
+/* Closes a device that has failed or is too slow, with all idle users of its card. */
 void chosen_device_give_up(struct chosen_device *chosen);
 
 /* ---------- when the CPU takes over ---------- */

@@ -15,10 +15,13 @@ static const double copied_floats_per_s = 1e9;  /* to and from a card, by one th
 static const double opening_s = 1.5;            /* the driver, the kernels and the proof */
 static const double call_s = 1e-3;              /* on a card that is open */
 
+/* A different thread may fork meanwhile, and its child must not find a half-freed executor. */
 static void free_executor(struct prediction_device *device)
 {
-    nn_executor_free(device->executor);
+    struct nn_executor *executor = device->executor;
+
     device->executor = NULL;
+    nn_executor_free(executor);
 }
 
 static void close_device(void *argument)

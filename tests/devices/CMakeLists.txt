@@ -24,7 +24,8 @@ gradwire_use_stand_in(test_device_faults test_device_faults_all test_device_auto
 gradwire_test(NAME test_device_sharing SOURCES test_device_sharing.c course.c ../train/problem.c
   LIBS coordinator_run blocks train LABELS coordinator threads)
 target_compile_definitions(test_device_sharing PRIVATE _GNU_SOURCE)
-target_link_options(test_device_sharing PRIVATE LINKER:--wrap=nn_lane_prove_products,--wrap=nn_screen_prove)
+target_link_options(test_device_sharing PRIVATE LINKER:--wrap=nn_lane_prove_products,--wrap=nn_screen_prove
+  LINKER:--wrap=nn_executor_free)
 gradwire_use_stand_in(test_device_sharing ONLY)
 
 foreach(case sync strategies replays federation federated_regression benchmark evaluation divergence

@@ -2,6 +2,7 @@
 /* The users of a card in one process: their context, their budget, and their separate proofs. */
 #include "course.h"
 
+#include <blocks/device_panels.h>
 #include <blocks/matrix_device.h>
 #include <coordinator/inference/prediction_device.h>
 #include <nn/internal/device_product.h>
@@ -10,6 +11,8 @@
 #include <tests/nn/suite.h>
 
 #include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 enum { MIB = 1 << 20, INPUTS = 64, OUTPUTS = 2, SAMPLES = 300, MODELS = 6 };
 
@@ -179,6 +182,37 @@ START_TEST(models__that_are_idle_do_not_hold_on_to_a_lost_context)
 }
 END_TEST
 
+static bool forks_after_freeing;
+static int child_status = -1;
+
+void real_free(struct nn_executor *executor) __asm__("__real_nn_executor_free");
+void free_and_fork(struct nn_executor *executor) __asm__("__wrap_nn_executor_free");
+
+/* Stands for a different thread that forks at this moment. */
+void free_and_fork(struct nn_executor *executor)
+{
+    real_free(executor);
+    if (!executor || !forks_after_freeing)
+        return;
+    forks_after_freeing = false;
+    const pid_t child = fork();
+
+    if (child == 0)
+        _exit(members[0].device.executor != NULL);
+    waitpid(child, &child_status, 0);
+}
+
+START_TEST(model__that_is_giving_up_leaves_a_forked_child_no_freed_executor)
+{
+    open_members();
+    ck_assert(predicts_on_card(members, 4));
+    forks_after_freeing = true;
+    nn_idle_give_up_all(members[0].device.chosen.device);
+    ck_assert_int_eq(child_status, 0);
+    close_members();
+}
+END_TEST
+
 /* ---------- the context ---------- */
 
 /* The stand-in is busy only for a new context. */
@@ -276,6 +310,42 @@ START_TEST(matrices__get_the_memory_of_idle_models)
 }
 END_TEST
 
+static struct device_panel *take_panel(struct device_panels *panels, bool is_expected_new)
+{
+    const struct device_panel_name name = {.owner = device_panels_owner_of_key(1)};
+    struct device_panel *panel = NULL;
+    struct nn_error error;
+    bool is_new = false;
+
+    ck_assert_int_eq(device_panels_take(panels, &name, MIB, &panel, &is_new, &error), 0);
+    ck_assert(is_new == is_expected_new);
+    if (is_new)
+        device_panels_end_filling(panels, panel, true);
+    return panel;
+}
+
+/* The budget holds the panel and one model, but not a second. */
+START_TEST(panels__yield_to_models_unless_one_is_lent)
+{
+    setenv("STAND_IN_MEMORY_MIB", "4", 1);
+    open_members();
+    struct matrix_device *device = open_matrices(gpu);
+    struct device_panels *panels = matrix_device_panels(device);
+    struct device_panel *lent = take_panel(panels, true);
+
+    for (size_t i = 0; i < 2; i++)
+        ck_assert(predicts_on_card(&members[i], 4));
+    device_panels_return(panels, lent);
+    device_panels_return(panels, take_panel(panels, false));
+    for (size_t i = 2; i < 4; i++)
+        ck_assert(predicts_on_card(&members[i], 4));
+    ck_assert_uint_gt(held_by(&members[2]), 0);
+    device_panels_return(panels, take_panel(panels, true));
+    matrix_device_free(device);
+    close_members();
+}
+END_TEST
+
 static void check_other_work(bool *fails, struct nn_lane *(*take_failed)(struct matrix_device *),
                              struct nn_lane *(*take_other)(struct matrix_device *),
                              const char *expected)
@@ -315,11 +385,13 @@ int main(void)
                                   models__that_are_idle_stay_within_the_budget,
                                   models__on_several_threads_take_memory_from_each_other,
                                   models__that_are_idle_do_not_hold_on_to_a_lost_context,
+                                  model__that_is_giving_up_leaves_a_forked_child_no_freed_executor,
                                   context__of_training_serves_a_prediction,
                                   context__is_not_kept_on_a_card_that_admits_one_process,
                                   card__that_shares_the_hosts_memory_may_have_a_full_page_cache,
                                   matrices__of_all_choices_share_a_card,
                                   matrices__get_the_memory_of_idle_models,
+                                  panels__yield_to_models_unless_one_is_lent,
                                   proofs__a_card_that_fails_one_does_the_other_work};
 
     return RUN_SUITE("device_sharing", tests);

@@ -58,7 +58,7 @@ struct nn_device_report nn_device_report(struct nn_device *device);
  * at work may exceed it.  Before any user does, the idle ones give up their memory. */
 struct nn_idle_user {
     const struct nn_device *device;
-    /* Frees all that is on the device, and releases it.  Any thread may call it. */
+    /* Frees all that is on the device, and may release it.  Any thread may call it. */
     void (*give_up)(void *argument);
     void *argument;
     struct nn_idle_user *next;

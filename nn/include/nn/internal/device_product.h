@@ -15,6 +15,9 @@ struct device_memory;
 int nn_lane_allocate(struct nn_lane *lane, uint64_t len, struct device_memory **out);
 void nn_lane_release(struct nn_lane *lane, struct device_memory *memory);
 
+/* Its used_len counts what this lane has allocated. */
+const struct nn_device *nn_lane_device(const struct nn_lane *lane);
+
 /* The lane's pinned buffer, with at least `len` bytes.  The lane must have no work queued. */
 int nn_lane_stage(struct nn_lane *lane, size_t len, void **out);
 

@@ -17,6 +17,11 @@ void nn_lane_release(struct nn_lane *lane, struct device_memory *memory)
     lane->queue->driver->release(lane->queue, memory);
 }
 
+const struct nn_device *nn_lane_device(const struct nn_lane *lane)
+{
+    return lane->queue;
+}
+
 int nn_lane_stage(struct nn_lane *lane, size_t len, void **out)
 {
     const int err = lane_reserve(lane, 0, len);
