@@ -304,6 +304,11 @@ const char *matrix_device_name(const struct matrix_device *device)
     return matrix_device_has_been_open(device) ? device->holder->chosen.name : "cpu";
 }
 
+uint64_t matrix_device_budget(const struct matrix_device *device)
+{
+    return matrix_device_has_been_open(device) ? device->holder->spared_len : 0;
+}
+
 /* ---------- lanes; the lock is held for a failure ---------- */
 
 /* A device that is full, or too small for a kernel, stays open, since other tiles may fit. */

@@ -62,6 +62,9 @@ bool matrix_device_searches(struct matrix_device *device);
 /* "gpu:0 (NAME)" once it has been open, and otherwise "cpu". */
 const char *matrix_device_name(const struct matrix_device *device);
 
+/* The bytes of the process's budget when the device was opened, or 0 if it has not been. */
+uint64_t matrix_device_budget(const struct matrix_device *device);
+
 /* For a product, and for a search.  NULL: there is none. */
 struct nn_lane *matrix_device_take_lane(struct matrix_device *device);
 struct nn_lane *matrix_device_take_search_lane(struct matrix_device *device);

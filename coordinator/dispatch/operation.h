@@ -131,6 +131,7 @@ struct operation {
     /* Optional.  Follows `prepare` on the event loop.  true: it has changed the block and the
      * operands, and the dispatcher chooses the tiles again. */
     bool (*revise)(struct operation *operation);
+    uint64_t device_budget; /* bytes for the tiles on this process's device; see cutting.h */
     /* If a node has a device when it begins, these allow a product to become ordered, and a search
      * to get larger tiles than its `tiling`.  After either change, `prepare` is replaced by
      * prepare_for_devices, which may be NULL. */

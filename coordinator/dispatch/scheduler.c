@@ -97,7 +97,7 @@ void scheduler_plan(struct scheduler *scheduler, struct operation *operation, do
 
     operation->is_local = true;
     if (block->is_ordered)
-        operation->tiling = plan_ordered_here(block);
+        operation->tiling = plan_ordered_here(block, operation->device_budget);
     else if (is_in_memory(operation))
         operation->tiling = plan_local(block, scheduler->threads);
     else

@@ -82,7 +82,8 @@ static double most_in_turn(const struct operation *operation, const struct tile 
 static uint64_t limit_on_device(const struct operation *operation, uint64_t first)
 {
     const uint64_t segments = tiling_segments(&operation->block, operation->tiling);
-    const uint64_t terms = cut_device_terms(&operation->block, operation->tiling);
+    const uint64_t terms =
+        cut_device_terms(&operation->block, operation->tiling, operation->device_budget);
 
     if (segments == 1 || terms < operation->tiling.segment)
         return 1;

@@ -3,6 +3,7 @@
 
 #include <blocks/device_panels.h>
 #include <blocks/fingerprint.h>
+#include <blocks/matrix_device.h>
 #include <cluster/util/clock.h>
 #include <cluster/util/cpu_group.h>
 #include <cluster/util/numbers.h>
@@ -101,6 +102,9 @@ static void unlock_and_wake(struct dispatch_loop *loop)
 
 void dispatch_loop_submit(struct dispatch_loop *loop, struct operation *operation)
 {
+    /* A panel on the device is also read into memory here, and pinned. */
+    operation->device_budget =
+        min(matrix_device_budget(loop->config.device), loop->config.budget.scratch_len);
     pthread_mutex_lock(&loop->mutex);
     if (loop->ended) {
         pthread_mutex_unlock(&loop->mutex);

@@ -69,7 +69,8 @@ gradwire_program_test(NAME test_ordered_product_opencl PROGRAM test_ordered_prod
 # An interpreter built without a sanitizer cannot load libraries built with one.
 set(product_cases command resume failing_cards node_counts killed_node automatic opencl)
 if(NOT GRADWIRE_SANITIZE)
-  list(APPEND product_cases arrays own_tiles local_counts later_calls exclusive_card service)
+  list(APPEND product_cases arrays own_tiles small_card little_memory local_counts later_calls
+    exclusive_card service)
   gradwire_script_test(NAME e2e_device_product_tensors TIMEOUT 300 LABELS e2e integration
     COMMAND tests/python/with-torch -B tests/devices/products.py tensors)
   gradwire_use_stand_in(e2e_device_product_tensors)
@@ -78,7 +79,7 @@ foreach(case ${product_cases})
   set(test e2e_device_product_${case})
   gradwire_script_test(NAME ${test} TIMEOUT 300 LABELS e2e
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/products.py ${case})
-  if(case MATCHES "failing_cards|_counts|later_calls|exclusive_card")
+  if(case MATCHES "failing_cards|small_card|little_memory|_counts|later_calls|exclusive_card")
     gradwire_use_stand_in(${test} ONLY)
   elseif(NOT case STREQUAL "opencl")
     gradwire_use_stand_in(${test})

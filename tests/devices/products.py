@@ -207,6 +207,35 @@ def own_tiles() -> None:
     same(gradwire.matmul(matrix, y, device="gpu")[::50], ordered(matrix[::50], y, 464))
 
 
+def small_card() -> None:
+    """The usual tiles of a card would not fit its budget of 16 MiB, which would give a warning."""
+    os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])  # Each thread needs room for a tile of the CPU's size.
+    os.environ["STAND_IN_MEMORY_MIB"] = "32"
+    import gradwire
+
+    warnings.simplefilter("error")
+    a, b = numbers(2048, 9), numbers(9, 1040)
+    same(gradwire.matmul(a, b, device="gpu"), ordered(a, b))
+    x, matrix = numbers(1, 250), np.tile(numbers(250, 100), 100)
+    same(gradwire.matmul(x, matrix, device="gpu"), np.tile(ordered(x, matrix[:, :100]), 100))
+    with e2e.Place(1, 1) as place:
+        with_card = Service(place, *GPU)
+        with gradwire.Cluster(with_card.socket) as cluster:
+            same(cluster.matmul(a, b), ordered(a, b))
+        assert "on the CPU" not in with_card.stop()
+
+
+def little_memory() -> None:
+    """A launch's panels pass through the host's memory, so a limit on that shortens the launches."""
+    with Product(300, 8192, 300) as place:
+        results = [
+            place.result(place.start(*limit, e2e.COORDINATOR, *PRODUCT, *HERE, *GPU, env=card(counts=1)))
+            for limit in ((), ("prlimit", f"--data={700 << 20}"))
+        ]
+    ample, little = (counts_in(log)["launches"] for _, log, _ in results)
+    assert little > ample and results[0][2] == results[1][2], (ample, little)
+
+
 def local_counts() -> None:
     """A launch fills the card, and a thread waits once for its tile, and once for each panel that it shares."""
     os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])  # A further thread would grow its buffer, which waits too.
@@ -440,6 +469,8 @@ if __name__ == "__main__":
         failing_cards,
         node_counts,
         own_tiles,
+        small_card,
+        little_memory,
         local_counts,
         resume,
         killed_node,

@@ -4,15 +4,20 @@
 #include <cluster/util/numbers.h>
 #include <nn/internal/ordered.h>
 
+#include <math.h>
+
 enum { KEPT_USES = 64 }; /* over which the transfer of a kept operand is spread */
 
-/* These affect no bits.  A square tile has two blocks for each multiprocessor of a large card.  Its
- * launch has 2^34 multiplications, so a thread soon notices that it is cancelled. */
+/* These affect no bits.  With the largest panels, a square tile has two blocks for each
+ * multiprocessor of a large card.  Its launch has 2^34 multiplications, so a thread soon notices
+ * that it is cancelled. */
 enum {
-    DEVICE_EDGE = 2048,
-    DEVICE_PANEL_LEN = 32 << 20,
-    DEVICE_STACK_FACTOR = 16, /* on the matrices in a tile of the CPU */
-    DEVICE_THIN_MAX = 128,    /* rows or columns of a result that has only one large panel */
+    DEVICE_PANEL_LEN_MIN = 1 << 20,
+    DEVICE_PANEL_LEN_MAX = 32 << 20,
+    /* Four tiles of up to four panels each share three quarters of the budget. */
+    DEVICE_BUDGET_PANELS = 22,
+    DEVICE_STACK_LEN = 2 << 20, /* of a panel, for each tile of the CPU that a stack's tile joins */
+    DEVICE_THIN_MAX = 128,      /* rows or columns of a result that has only one large panel */
     DEVICE_THIN_TERMS = 4096
 };
 
@@ -50,31 +55,43 @@ struct tiling cut_to_fit(const struct block *whole, uint64_t edge, uint64_t memo
     return cut_as_wide(whole, edge, cut);
 }
 
-static uint64_t device_panel_elements(const struct block *whole)
+uint64_t cut_device_panel_len(uint64_t budget)
+{
+    uint64_t len = DEVICE_PANEL_LEN_MAX;
+
+    while (len > DEVICE_PANEL_LEN_MIN && len * DEVICE_BUDGET_PANELS > budget)
+        len /= 2;
+    return len;
+}
+
+static uint64_t device_panel_elements(const struct block *whole, uint64_t budget)
 {
     const uint64_t panels = min(whole->m, whole->n) <= DEVICE_THIN_MAX ? 2 : 1;
 
-    return panels * DEVICE_PANEL_LEN / block_item(whole);
+    return panels * cut_device_panel_len(budget) / block_item(whole);
 }
 
-struct tiling cut_for_device(const struct block *whole, struct tiling ordered)
+struct tiling cut_for_device(const struct block *whole, struct tiling ordered, uint64_t budget)
 {
+    const uint64_t panel_len = cut_device_panel_len(budget);
+    const uint64_t square_edge = (uint64_t)sqrt((double)panel_len / sizeof(double));
     const uint64_t vectors = min(whole->m, whole->n);
     const uint64_t thin_edge =
-        device_panel_elements(whole) / max(min(whole->k, DEVICE_THIN_TERMS), vectors);
-    const uint64_t edge = vectors <= DEVICE_THIN_MAX ? thin_edge : DEVICE_EDGE;
+        device_panel_elements(whole, budget) / max(min(whole->k, DEVICE_THIN_TERMS), vectors);
+    const uint64_t edge = vectors <= DEVICE_THIN_MAX ? thin_edge : square_edge;
     struct tiling tiling = ordered;
 
     if (ordered.batch > 1)
-        tiling.batch = min(whole->batch, DEVICE_STACK_FACTOR * ordered.batch);
+        tiling.batch = min(whole->batch, ceil_div(panel_len, DEVICE_STACK_LEN) * ordered.batch);
     tiling.m = max(ordered.m, cut_even_part(whole->m, edge));
     tiling.n = max(ordered.n, cut_even_part(whole->n, edge));
     return tiling;
 }
 
-uint64_t cut_device_terms(const struct block *whole, struct tiling tiling)
+uint64_t cut_device_terms(const struct block *whole, struct tiling tiling, uint64_t budget)
 {
-    const uint64_t terms = device_panel_elements(whole) / tiling.batch / max(tiling.m, tiling.n);
+    const uint64_t terms =
+        device_panel_elements(whole, budget) / tiling.batch / max(tiling.m, tiling.n);
 
     return max(terms / NN_CHAIN_TERMS, 1) * NN_CHAIN_TERMS;
 }

@@ -60,11 +60,14 @@ struct tiling cut_as_wide(const struct block *whole, uint64_t edge, cut_fn *cut)
 /* The same, but it halves the edge until two tiles fit `memory`. */
 struct tiling cut_to_fit(const struct block *whole, uint64_t edge, uint64_t memory, cut_fn *cut);
 
+/* The bytes of a panel on this process's device, if all tiles there may take `budget`. */
+uint64_t cut_device_panel_len(uint64_t budget);
+
 /* Larger tiles for a product on this process's device.  They keep the slices and the segments. */
-struct tiling cut_for_device(const struct block *whole, struct tiling ordered);
+struct tiling cut_for_device(const struct block *whole, struct tiling ordered, uint64_t budget);
 
 /* The terms that this process's device takes in one launch, which are whole chains. */
-uint64_t cut_device_terms(const struct block *whole, struct tiling tiling);
+uint64_t cut_device_terms(const struct block *whole, struct tiling tiling, uint64_t budget);
 
 /* The bytes of the operands on the link, with those of a kept one spread over its likely uses. */
 double cut_sent_len(const struct block *whole, const bool kept[2], const struct capacity *capacity);

@@ -10,8 +10,6 @@
 #include <math.h>
 #include <stdlib.h>
 
-enum { LARGE_SLICE_LEN = 32 << 20 }; /* of A, B and C.  The slices of the CPU have less */
-
 double dense_returned_len(const struct block *whole, struct tiling tiling)
 {
     const double across = (double)ceil_div(whole->n, tiling.n);
@@ -71,8 +69,8 @@ static bool compute_on_device(struct tile_io *io, const struct tile *tile, uint6
     const struct block first = tile_slice(tile, tiling, 0).block;
     const size_t len =
         block_len(&first, BLOCK_A) + block_len(&first, BLOCK_B) + block_len(&first, BLOCK_C);
-    struct device_panels *if_large =
-        len > LARGE_SLICE_LEN ? matrix_device_panels(io->context->device) : NULL;
+    const bool is_large = len > cut_device_panel_len(operation->device_budget);
+    struct device_panels *if_large = is_large ? matrix_device_panels(io->context->device) : NULL;
     struct device_tile on_device = {.sum = NULL};
     bool is_added = true;
 
@@ -90,11 +88,14 @@ static bool compute_on_device(struct tile_io *io, const struct tile *tile, uint6
 
 static const char *compute_slices(struct tile_io *io, const struct tile *tile, void *c)
 {
+    const struct operation *operation = io->operation;
+
     if (tile->block.is_ordered &&
-        compute_on_device(io, tile, cut_device_terms(&io->operation->block, io->operation->tiling),
-                          0, c))
+        compute_on_device(
+            io, tile,
+            cut_device_terms(&operation->block, operation->tiling, operation->device_budget), 0, c))
         return NULL;
-    const uint64_t slices = tile_slices(tile, io->operation->tiling);
+    const uint64_t slices = tile_slices(tile, operation->tiling);
     double *sums;
     const char *error = band_sum_open(&sums, &tile->block, slices) ? NULL : operation_no_memory;
 

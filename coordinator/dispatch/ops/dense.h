@@ -15,13 +15,12 @@ const char *dense_compute(struct tile_io *io, struct scratch *result, uint64_t i
  */
 const char *dense_compute_slice(struct tile_io *io, const struct tile *tile, uint64_t idx, void *c);
 
-/* It does not check. */
-
 /* Computes and stores the same tile of `count` consecutive segments, in one launch if the device
  * can. */
 const char *dense_compute_segments(struct tile_io *io, struct scratch *result, uint64_t first,
                                    uint64_t count);
 
+/* It does not check. */
 const char *dense_store(struct tile_io *io, struct local_task *task);
 
 #endif

@@ -273,7 +273,8 @@ static void plan(struct operation *operation, uint32_t threads)
     local_run_fold_stack(block);
     block->exact = block->batch == 1;
     const bool is_in_file = operation->io[tile_group_large_side(block)].context != NULL;
-    operation->tiling = plan_in_process(block, is_in_file, threads);
+    operation->tiling = block->is_ordered ? plan_ordered_here(block, operation->device_budget)
+                                          : plan_in_process(block, is_in_file, threads);
 }
 
 static void set_locked(void *mutex, bool is_locked)

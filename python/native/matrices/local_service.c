@@ -187,6 +187,8 @@ static void *open_call(void *arg)
     local_run_begin_task(); /* a search may estimate its matches */
     if (call_describe(block, opening->request, &future->reply)) {
         block->has_device = matrix_device_takes(future->cluster->threads.device, block);
+        future->call.operation.device_budget =
+            matrix_device_budget(future->cluster->threads.device);
         future->is_open = call_open(&future->call, &future->cluster->regions, opening->request,
                                     opening->layouts, &future->reply);
     }
