@@ -7,8 +7,10 @@ layers: GFLOP/s of the forward pass and both gradients on one thread, and their 
 pooling one per tap and pass. Keep the machine idle.
 
 fusion: the misses and write-backs of one leaf's gradient in Callgrind's simulation of a 1 MiB, 16-way cache, with the
-AVX2 kernels. Unfused is `model.fuse: false`. Each ResNet block has 64 inner channels and 28 x 28 pixels, and stands
-between a 1 x 1 convolution and a global pool, which are counted too. It needs valgrind, but no idle machine.
+AVX2 kernels. Unfused is `model.fuse: false`. The stack has four 3 x 3 convolutions, each with batch norm and ReLU.
+It and the ResNet blocks have 64 inner channels and 28 x 28 pixels, and end in a global pool. A block follows a 1 x 1
+convolution. Those layers are counted too. It needs valgrind, but no idle machine. With valgrind 3.27 it takes about
+ten minutes, and with 3.19 eight times as long.
 """
 import argparse
 import json
@@ -84,14 +86,22 @@ def block(example: str, channels: int, use: records.Record) -> records.Record:
     return {**workloads.example(example)["model"], "input": [28, 28], "layers": layers}
 
 
+def stack(*tail: str) -> records.Record:
+    layers = [{"conv": 64, "kernel": 3, "pad": 1, "bias": False}, *tail] * 4
+    return {"input": [64, 28, 28], "layers": [*layers, "global_pool"], "loss": "cross_entropy"}
+
+
 def show_fusion() -> None:
     if not shutil.which("valgrind"):
         sys.exit("bench: valgrind is missing: install the package valgrind")
     rows = []
     for label, model, samples in (
+            ("Stack of convolutions", stack("batch_norm", "relu"), 8),
+            ("The same without batch norm and ReLU", stack(), 8),
             ("`fashion-cnn.json`", training.read_example("cnn")["model"], 32),
             ("ResNet-18 block", block("resnet18", 64, {"block": "basic"}), 8),
-            ("ResNet-50 block", block("resnet50", 256, {"block": "bottleneck", "out": 256}), 8)):
+            ("ResNet-50 block", block("resnet50", 256, {"block": "bottleneck", "out": 256}), 8),
+            ("ResNet-50", workloads.example("resnet50")["model"], 2)):
         unfused, fused = (traffic(model | {"fuse": fuse}, samples) for fuse in (False, True))
         rows.append({"Model": label, "Samples": samples, "Unfused, MB": round(unfused), "Fused, MB": round(fused),
                      "Saved": f"{1 - fused / unfused:.0%}"})
