@@ -166,6 +166,10 @@ void service_abort(struct rdt_socket *s, int error)
     if (s->error)
         return;
     s->error = error;
+    /* CLOSE acknowledges nothing, and the program may have received the last message.  Any other
+     * error has dropped a message, which must stay unacknowledged. */
+    if (error == RDT_ECLOSED)
+        thread_send_delayed(t);
     if (!s->is_dialling)
         rdt_abort(s->rx.ep, s->conn, rdt_thread_now(t));
     else if (s->service->dial.interrupt)

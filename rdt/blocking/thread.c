@@ -51,7 +51,7 @@ struct rdt_thread {
     enum lease offered;   /* and what it offered */
     enum lease lease;
     _Atomic uint64_t lease_end_ns; /* may be read without the lock */
-    struct direct *direct;         /* valid during a lease */
+    struct direct *direct;         /* from a lease until this thread sends again; else NULL */
     bool has_poller;               /* a caller waits on the socket */
     struct waitlist reclaiming;    /* this thread, until that caller has left */
     int failure;                   /* errno that ended the loop */
@@ -260,6 +260,13 @@ void thread_send(struct rdt_thread *t)
         rdt_thread_wake(t);
 }
 
+void thread_send_delayed(struct rdt_thread *t)
+{
+    if (t->direct && t->direct->unsent.len == 0)
+        direct_send(t->direct, t->ep, rdt_thread_now(t));
+    rdt_thread_wake(t);
+}
+
 static bool may_receive(const struct rdt_thread *t)
 {
     return t->lease == LEASE_BOTH && !t->was_woken && !t->has_poller;
@@ -361,6 +368,7 @@ static int iterate(struct rdt_thread *t, uint64_t now_ns, uint64_t until_ns)
         sleep_during_lease(t);
         return wait_and_receive(t, now_ns, 0);
     }
+    t->direct = NULL;
     int err = loop_send(t->driver, t->ep, &until_ns);
 
     if (!err)

@@ -55,6 +55,9 @@ bool thread_is_leased(const struct rdt_thread *t);
 /* As rdt_thread_wake after a call that has made output.  During a lease, the caller sends it. */
 void thread_send(struct rdt_thread *t);
 
+/* Sends the output that a lease has delayed, even if that has just ended, and wakes the thread. */
+void thread_send_delayed(struct rdt_thread *t);
+
 /* As thread_wait.  During LEASE_BOTH, the caller receives and runs `step` itself. */
 int thread_wait_for_input(struct rdt_thread *t, struct waitlist *list, uint64_t until_ns);
 

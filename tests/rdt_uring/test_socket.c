@@ -306,6 +306,31 @@ START_TEST(socket__any_call_may_follow_a_quick_exchange)
 }
 END_TEST
 
+static void *echo_until_bye(void *unused)
+{
+    uint8_t bytes[RDT_SMALL_MAX];
+    size_t len;
+
+    while (rdt_socket_receive(server, bytes, sizeof bytes, &len, RDT_FOREVER) == 0 && len != 3)
+        rdt_socket_send(server, bytes, len, RDT_FOREVER);
+    rdt_socket_abort(server);
+    return unused;
+}
+
+START_TEST(socket__an_abort_after_a_quick_exchange_acknowledges_the_last_message)
+{
+    pthread_t echo;
+
+    start(0, 0);
+    ck_assert_int_eq(pthread_create(&echo, NULL, echo_until_bye, NULL), 0);
+    exchange_quickly();
+    ck_assert_int_eq(rdt_socket_send(client, "bye", 3, RDT_FOREVER), 0);
+    ck_assert_int_eq(rdt_socket_flush(client, RDT_FOREVER), 0);
+    pthread_join(echo, NULL);
+    stop();
+}
+END_TEST
+
 enum { ASKERS = 3, QUESTIONS = 100 };
 
 /* It gets the answer to any thread's question, and counts that. */
@@ -360,6 +385,7 @@ int main(void)
     tcase_add_test(tcase, socket__statistics_outlive_the_connection);
     tcase_add_test(tcase, socket__an_unread_burst_does_not_keep_its_credit);
     tcase_add_test(tcase, socket__any_call_may_follow_a_quick_exchange);
+    tcase_add_test(tcase, socket__an_abort_after_a_quick_exchange_acknowledges_the_last_message);
     tcase_add_test(tcase, socket__threads_may_join_a_quick_exchange);
     suite_add_tcase(suite, tcase);
     if (can_run)
