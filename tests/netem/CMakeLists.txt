@@ -65,7 +65,8 @@ foreach(case study_of_commands study_of_commands_continues)
 endforeach()
 foreach(case study_refusals study_compares study_keeps_finished_runs
              study_reports_commands_that_it_ended study_prefers_the_engine_with_a_seed
-             study_of_an_earlier_release_continues)
+             study_of_an_earlier_release_continues study_is_extended study_keeps_its_engine
+             study_without_a_record_is_extended study_has_every_metric)
   gradwire_script_test(NAME netem_${case} LABELS netns slow long TIMEOUT 120
     COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/command_study.py ${PROJECT_BINARY_DIR} ${case})
 endforeach()

@@ -14,6 +14,7 @@ import signal
 import subprocess
 import sys
 from unittest import mock
+from xml.etree import ElementTree
 
 from networks import LIMIT_S, ROOT, Yard, skip_without_tun
 
@@ -79,7 +80,7 @@ def study_of_commands_continues():
         wait_until((yard.path / "hung").exists, "the second row has begun")
         os.killpg(first.pid, signal.SIGINT)
         check("1 of 2 rows are finished" in finish(first, 130), "the interrupted run is no row")
-        check("unfinished study with the commands" in finish(start(yard, *words, "more"), 2), "a different command")
+        check("a study with the commands" in finish(start(yard, *words, "more"), 2), "a different command")
         check("all 2 runs succeeded" in finish(start(yard, *words), 0), "the verdict")
         check((yard.path / "calls").read_text().split() == ["loss-0", "loss-5", "loss-5"], "what ran")
 
@@ -106,6 +107,7 @@ def study_refusals():
             (("--metric", "("), "--metric (: missing )"),
             (("--metric", "(a)(b)"), "2 groups"),
             (("--metric-name", "a"), "requires --metric"),
+            (("--metric", "a", "--metric", "b", "--metric-name", "B"), "1 names for 2 metrics"),
         ):
             said = finish(start(yard, *words, "--", "true"), 2)
             check(says in said and said.count("\n") == 1, f"not: {says}\n{said}")
@@ -190,6 +192,92 @@ def study_of_an_earlier_release_continues():
         check(row.items() <= old.items() and (old["seed"], new["seed"]) == ("", "0"), f"{old} {new}")
 
 
+def files_of(yard):
+    return {path: path.read_bytes() for path in (yard.path / "study").rglob("*") if path.is_file()}
+
+
+def check_refusals(yard, *cases):
+    before = files_of(yard)
+    for words, says in cases:
+        said = finish(start(yard, *words), 2)
+        check(says in said and files_of(yard) == before, f"{words}: {said}")
+
+
+def study_is_extended():
+    """Ctrl-C ends the second run of the extension."""
+    script = 'echo "${STUDY_DIR##*/}" >>calls; case $STUDY_DIR in *-1_2) mkdir hung && sleep 600;; esac; true'
+    words = ("--no-plot", "--", "sh", "-c", script, "--", "true")
+    more = ("--loss", "1,2", "--repeat", "2", *words)
+    with Yard() as yard:
+        finish(start(yard, "--loss", "1", *words), 0)
+        first = rows_of(yard)
+        changes = {"--nodes": "3", "--link": "delay=1ms", "--grace": "1", "--metric": "1", "--engine": "auto"}
+        check_refusals(yard, ((*more, "more"), "with the commands"))
+        check_refusals(yard, *(((key, value, *more), f"with {key} ") for key, value in changes.items()))
+        extension = start(yard, *more)
+        wait_until((yard.path / "hung").exists, "the second repetition has begun")
+        os.killpg(extension.pid, signal.SIGINT)
+        check("2 of 4 rows are finished" in finish(extension, 130), "the interrupted run is no row")
+        interrupted = rows_of(yard)
+        finish(start(yard, *more), 0)
+        rows = rows_of(yard)
+        check(len(rows) == 4 and rows[:1] == first and rows[::2] == interrupted, str(rows))
+        check("already has these runs" in finish(start(yard, "--loss", "1", *words[1:]), 0), "nothing is missing")
+        check(rows_of(yard) == rows and (yard.path / "study/study.png").exists(), "all rows are drawn")
+        calls = (yard.path / "calls").read_text().split()
+        check(calls == ["loss-1", "loss-2", "loss-1_2", "loss-1_2", "loss-2_2"], str(calls))
+
+
+def study_keeps_its_engine():
+    program = runpy.run_path(str(ROOT / "tools/netem/study"))
+
+    def engine_after(finished, sweep):
+        study = program["CommandStudy"](program["parse"](["--sweep", sweep]), {"": [["true"]]})
+        try:
+            study.keep_engine([{"engine": ""}, {"engine": finished}])
+        except program["Failure"] as failure:
+            return str(failure)
+        return study.engine
+
+    with mock.patch.multiple(program["nets"].kernel, has_netem=lambda: True, has_tool=lambda _: True):
+        check(engine_after("ours", "delay=1ms") == "ours", "a new study would take the kernel's")
+        check(engine_after("kernel", "loss=1%") == "kernel", "a new study would take ours")
+        check("has runs of --engine kernel" in engine_after("kernel", "profile=lan,lte"), "only ours has traces")
+
+
+def study_without_a_record_is_extended():
+    """Release 0.10.0 left the same files, but removed the record of a finished study."""
+    words = ("--no-plot", "--loss", "1", "--command=-a=echo =1", "--", "true")
+    with Yard() as yard:
+        finish(start(yard, *words), 0)
+        stored, table = rows_of(yard), yard.path / "study/study.csv"
+        (yard.path / "study/study-record.json").unlink()
+        changes = (("--nodes", "3"), ("--link", "delay=1ms"), ("--metric", "1"), ("--engine", "auto", *SEEDED))
+        says = "does not show these settings"
+        check_refusals(yard, ((*words, "more"), says), *(((*change, *words), says) for change in changes))
+        whole = table.read_text()
+        for damaged in ("", whole[:-20], whole.replace("sent_mb", "other")):
+            table.write_text(damaged)
+            check_refusals(yard, (words, says))
+        table.write_text(whole)
+        finish(start(yard, "--repeat", "2", *words), 0)
+        check(len(rows_of(yard)) == 2 and rows_of(yard)[:1] == stored, str(rows_of(yard)))
+
+
+def study_has_every_metric():
+    metrics = ("--metric", r"a=(\d)", "--metric", r"b=(\d)", "--metric", r"c=(\d)")
+    words = ("--loss", "0", *metrics, "--", "echo", "b=2", "a=1")
+    with Yard() as yard:
+        check("FAILED: no number for --metric c=(\\d) at 0 % loss\n" in finish(start(yard, *words), 1), "the verdict")
+        (row,) = rows_of(yard)
+        check([row[column] for column in ("metric", "metric_2", "metric_3")] == ["1", "2", ""], str(row))
+        said = finish(start(yard, *(f"--metric-name={name}" for name in ("first", "second", "third")), *words), 1)
+        check("| first | second | third |" in said and rows_of(yard) == [row], said)
+        elements = ElementTree.parse(yard.path / "study/study.svg").findall(".//{*}text")
+        texts = {"".join(element.itertext()).strip() for element in elements}
+        check({"first", "second", "third"} < texts and not any("Emulator" in text for text in texts), str(texts))
+
+
 if __name__ == "__main__":
     skip_without_tun()
     cases = (
@@ -201,5 +289,9 @@ if __name__ == "__main__":
         study_reports_commands_that_it_ended,
         study_prefers_the_engine_with_a_seed,
         study_of_an_earlier_release_continues,
+        study_is_extended,
+        study_keeps_its_engine,
+        study_without_a_record_is_extended,
+        study_has_every_metric,
     )
     main({case.__name__: case for case in cases})

@@ -644,9 +644,11 @@ def study():
         picture = (place.path / "study/study.png").read_bytes()
         check(picture[:8] == b"\x89PNG\r\n\x1a\n" and len(picture) > 5000, "the picture")
         check(yard.left() == [], str(yard.left()))
-        done = study_of(place, yard)
-        check((done.returncode, done.stderr)
-              == (2, "study: study already contains a study; remove it or change --out\n"), done.stderr)
+        (place.path / "study/study-record.json").unlink()  # as in a finished study of release 0.10.0
+        (place.path / "study/loss-0/events.log").unlink()
+        again = study_of(place, yard)
+        check(again.stderr == "study: study already has these runs; to measure again, change --out\n", again.stderr)
+        check((again.returncode, again.stdout) == (0, done.stdout), again.stdout)
 
 
 def study_with_standby():

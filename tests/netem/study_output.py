@@ -35,6 +35,8 @@ class Tables(unittest.TestCase):
         for column in ("command", "output"):
             self.assertEqual([row[column] for row in found], [f"'{text}" for text in formulas] + others)
         self.assertEqual(found[0]["metric"], "-1e3")
+        read_back = study_report.from_csv(study_report.as_csv(results(*rows)))
+        self.assertEqual([row["output"] for row in read_back], formulas + others)
 
     def test_markdown_interprets_nothing(self):
         for text, cell in (

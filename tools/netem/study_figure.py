@@ -111,13 +111,16 @@ class _Panel:
 
 
 def script(results: Results, file_name: str) -> str:
-    caption = _caption(results)
-    caption_height = _LINE_HEIGHT * len(caption) + 2 * _MARGIN
+    """An SVG is for a report, which has its own captions."""
+    is_svg = file_name.endswith(".svg")
+    terminal = 'svg background "white"' if is_svg else "pngcairo"
+    caption = [] if is_svg else _caption(results)
+    caption_height = _LINE_HEIGHT * len(caption) + 2 * _MARGIN if caption else 0
     count = len(results.measures)
     height = math.ceil(count / 2) * _PANEL_HEIGHT + caption_height
     lines = [
         "set encoding utf8",
-        f'set terminal pngcairo noenhanced size {_WIDTH},{height} font "Sans,11"',
+        f'set terminal {terminal} noenhanced size {_WIDTH},{height} font "Sans,11"',
         f"set output {_quoted(file_name)}",
         "set multiplot",
         "set key below height 1 Left reverse samplen 2" if "command" in results.columns else "set key off",

@@ -30,6 +30,16 @@ def as_csv(results: Results) -> str:
     return file.getvalue()
 
 
+def from_csv(text: str) -> list[Row]:
+    """The inverse of as_csv, except that escapes stay."""
+
+    def unguarded(cell: str) -> str:
+        return cell[1:] if cell == _guarded(cell[1:]) else cell
+
+    names, *lines = csv.reader(io.StringIO(text))
+    return [dict(zip(names, map(unguarded, line), strict=True)) for line in lines]
+
+
 def literal(text: str) -> str:
     """Returns Markdown that shows this text as it is."""
     text = printable(text)
@@ -82,9 +92,13 @@ def _runs(results: Results) -> str:
     return introduction + _table(list(results.columns.values()), cells)
 
 
+def facts_text(facts: list[tuple[str, str]]) -> str:
+    return "".join(f"- {literal(label)}: {literal(text)}\n" for label, text in facts)
+
+
 def as_markdown(results: Results, notes: list[str]) -> str:
     """The notes are paragraphs of Markdown."""
-    parts = ["".join(f"- {literal(label)}: {literal(text)}\n" for label, text in results.facts)]
+    parts = [facts_text(results.facts)]
     if len(results.groups()) < len(results.rows):
         parts.append(_summary(results))
     return "\n".join([*parts, _runs(results), *(f"{note}\n" for note in notes)])
