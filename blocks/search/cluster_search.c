@@ -8,7 +8,7 @@
 static_assert(CLUSTERS_MAX <= 64, "a word has a bit for each cluster");
 
 /* The matches of all rows must fit one result. */
-static bool may_have_clusters(const struct block *block)
+bool cluster_search_suits(const struct block *block)
 {
     return row_clusters_may_exist(block) && block->search.top <= BEST_MATCHES_TOP_MAX &&
            matches_rows(block) * block->search.top <= MATCHES_MAX;
@@ -22,7 +22,7 @@ size_t cluster_search_lay_out(struct cluster_search *search, struct search_filte
 
     search->filter = filter;
     search->clusters.count = 0;
-    if (!may_have_clusters(block))
+    if (!cluster_search_suits(block))
         return layout->len;
     search->best = scratch_take(layout, rows, sizeof *search->best);
     search->ranked = scratch_take(layout, block->search.top, sizeof *search->ranked);
@@ -38,7 +38,7 @@ size_t cluster_search_lay_out(struct cluster_search *search, struct search_filte
 
 bool cluster_search_find(struct cluster_search *search)
 {
-    if (may_have_clusters(search->filter->block) && !search->filter->is_in_place)
+    if (cluster_search_suits(search->filter->block))
         row_clusters_find(&search->clusters, search->filter);
     return search->clusters.count > 0;
 }

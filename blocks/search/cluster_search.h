@@ -27,6 +27,9 @@ struct cluster_search {
     uint32_t *needing; /* (max(m, n)): the rows that must search one cluster */
 };
 
+/* false: cluster_search_find does not look for clusters in this block. */
+bool cluster_search_suits(const struct block *block);
+
 /* The layout goes past the lasting arrays.  The others follow them, up to the length returned. */
 size_t cluster_search_lay_out(struct cluster_search *search, struct search_filter *filter,
                               struct scratch_layout *layout);

@@ -18,9 +18,10 @@ enum {
     ROWS_PER_FIRST_SAMPLE = 40,
     SAMPLE_MAX = 256,
     PAIRS_PER_CLOSE_PAIR_MAX = 200, /* fewer close pairs are cheap enough to score */
-    CLOSE_MARGINS = 256,            /* the filter ranks rows whose squared distances are larger */
-    WIDE_MARGIN_RANK = 8,           /* one sampled row in this many has a wide margin */
-    JOINING_FACTOR = 4 /* on the squared distance, so that a cluster does not fall into parts */
+    SCORES_PER_LABEL = 3, /* exact scores that take as long as putting a row into a cluster */
+    CLOSE_MARGINS = 256,  /* the filter ranks rows whose squared distances are larger */
+    WIDE_MARGIN_RANK = 8, /* one sampled row in this many has a wide margin */
+    JOINING_FACTOR = 4    /* on the squared distance, so that a cluster does not fall into parts */
 };
 
 /* A distant row cannot rank rows whose squared distance is below this share of its margin. */
@@ -209,13 +210,17 @@ static size_t extend_sample(const struct row_clusters *clusters, const struct se
     return leader_count;
 }
 
-static bool has_many_close_pairs(const struct cluster_leader *leaders, size_t count, size_t sampled)
+/* Few queries must have so many close rows that scoring those costs more than labelling all. */
+static bool has_many_close_pairs(const struct block *block, const struct cluster_leader *leaders,
+                                 size_t count, size_t sampled)
 {
+    const size_t pairs_per_close_pair =
+        in_place_suits(block) ? block->m / SCORES_PER_LABEL : PAIRS_PER_CLOSE_PAIR_MAX;
     size_t pairs = 0;
 
     for (size_t i = 0; i < count; i++)
         pairs += leaders[i].close_count * (leaders[i].close_count - 1) / 2;
-    return PAIRS_PER_CLOSE_PAIR_MAX * pairs >= sampled * (sampled - 1) / 2;
+    return pairs_per_close_pair * pairs >= sampled * (sampled - 1) / 2;
 }
 
 /* Moves the leaders with the most close rows to the front, and returns how many are worth keeping.
@@ -250,13 +255,13 @@ static size_t find_centres(const struct row_clusters *clusters, const struct sea
     for (end = min(end, FIRST_SAMPLE_MAX); sampled < most; end = min(2 * end, most)) {
         leader_count = extend_sample(clusters, filter, leader_count, sampled, end);
         sampled = end;
-        if (!has_many_close_pairs(clusters->leaders, leader_count, sampled))
+        if (!has_many_close_pairs(block, clusters->leaders, leader_count, sampled))
             return 0;
     }
     /* The smallest cluster that is worth a centre has about this many sampled rows. */
     const double expected = (double)(members_min(block) * sampled) / (double)block->n;
     const size_t kept = keep_largest(clusters->leaders, leader_count, (size_t)fmax(2, expected));
-    return has_many_close_pairs(clusters->leaders, kept, sampled) ? kept : 0;
+    return has_many_close_pairs(block, clusters->leaders, kept, sampled) ? kept : 0;
 }
 
 /* ---------- members ---------- */

@@ -268,6 +268,23 @@ static bool converts_rows(const struct search_filter *filter)
     return !filter->is_in_place && !is_direct(filter->block);
 }
 
+bool filter_start_in_place(struct search_filter *filter, const void *const operands[2])
+{
+    struct filter_side *a = &filter->sides[BLOCK_A], *b = &filter->sides[BLOCK_B];
+
+    a->operand = operands[BLOCK_A];
+    b->operand = operands[BLOCK_B];
+    filter->is_in_place = in_place_start(
+        &filter->in_place, rows_in_place(filter, BLOCK_A, (struct filter_band){0, a->count}),
+        b->operand);
+    if (!filter->is_in_place)
+        return false;
+    a->scale = b->scale = 1;
+    for (size_t idx = 0; idx < a->count; idx++)
+        list_row(filter->block, a, idx);
+    return true;
+}
+
 void filter_start(struct search_filter *filter, const void *const operands[2])
 {
     const struct block *block = filter->block;
@@ -276,13 +293,10 @@ void filter_start(struct search_filter *filter, const void *const operands[2])
 
     a->operand = operands[BLOCK_A];
     b->operand = operands[BLOCK_B];
-    filter->is_in_place = in_place_start(
-        &filter->in_place, rows_in_place(filter, BLOCK_A, (struct filter_band){0, a->count}),
-        b->operand);
-    if (!converts_rows(filter)) {
+    if (is_direct(block)) {
         a->scale = b->scale = 1;
         for (size_t idx = 0; idx < a->count; idx++)
-            (filter->is_in_place ? list_row : list_without_margin)(block, a, idx);
+            list_without_margin(block, a, idx);
         return;
     }
     const size_t sample_count =

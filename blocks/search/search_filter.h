@@ -110,6 +110,10 @@ void filter_lay_out(struct search_filter *filter, const struct block *block,
 /* Once it has its memory.  This fixes the positions and the keys. */
 void filter_start(struct search_filter *filter, const void *const operands[2]);
 
+/* Replaces filter_start, or follows it for more than two queries if no row has been moved.  false:
+ * the rows do not allow it, and filter_start is needed if it has not been called. */
+bool filter_start_in_place(struct search_filter *filter, const void *const operands[2]);
+
 /* Writes the rows' float32 vectors, and sets what their side records about those. */
 void filter_convert(const struct search_filter *filter, enum block_side side,
                     struct filter_band band, float *vectors);

@@ -507,6 +507,25 @@ static void find_best(struct search *search)
         add_best(search, BLOCK_B);
 }
 
+/* Returns whether the tile has clusters.  Only converted rows show them, so a tile that may have
+ * some looks for them before it takes its rows as they are. */
+static bool start_filter(struct search *search, const void *const operands[2])
+{
+    struct search_filter *filter = &search->filter;
+    const bool may_have_clusters = cluster_search_suits(search->block);
+
+    if (!may_have_clusters && filter_start_in_place(filter, operands))
+        return false;
+    filter_start(filter, operands);
+    if (filter->may_use_device)
+        device_rows_share_frame(&search->device_rows, filter);
+    if (cluster_search_find(&search->clusters))
+        return true;
+    if (may_have_clusters)
+        filter_start_in_place(filter, operands);
+    return false;
+}
+
 static bool search_clusters(struct search *search)
 {
     const struct block *block = search->block;
@@ -515,8 +534,6 @@ static bool search_clusters(struct search *search)
     const size_t places = matches_rows(block) * block->search.top;
     const struct cluster_output output = {add_pair, search, task->is_cancelled};
 
-    if (!cluster_search_find(&search->clusters))
-        return true;
     if (places > task->capacity && !resize_list(task, places)) {
         search->lacks_memory = true;
         return false;
@@ -566,10 +583,8 @@ static bool search_many_rows(struct scratch *scratch, const struct block *block,
     filter_lay_out(&search.filter, block, &layout);
     search.filter.may_use_device = may_use_device;
     cluster_search_lay_out(&search.clusters, &search.filter, &layout);
-    filter_start(&search.filter, operands);
-    if (may_use_device)
-        device_rows_share_frame(&search.device_rows, &search.filter);
-    if (search_clusters(&search))
+    const bool has_clusters = start_filter(&search, operands);
+    if (!has_clusters || search_clusters(&search))
         search_loose_rows(&search, &layout);
     if (search.has_lost_device)
         return search_many_rows(scratch, block, operands, task, false);

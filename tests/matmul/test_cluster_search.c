@@ -307,6 +307,22 @@ START_TEST(clusters__take_few_exact_scores)
 }
 END_TEST
 
+/* Without clusters, their rows are multiplied as they are. */
+START_TEST(clusters__are_found_for_few_queries)
+{
+    const bool has_clusters = _i < METRICS;
+
+    set_block(RECTANGLE, (enum search_metric)(_i % METRICS), 40, 900, 32);
+    block.f64 = false;
+    block.search.top = 3;
+    fill((struct mixture){3, 1e-4, .loose_share = has_clusters ? 0 : 1});
+    score_all_pairs();
+    assert_exact();
+    ck_assert_uint_lt(single_scores + grid_scores, block.m * block.n / 10);
+    ck_assert_int_eq(task.has_usual_rows, !has_clusters);
+}
+END_TEST
+
 START_TEST(clusters__that_rounding_orders_are_scored_together_and_once)
 {
     set_block(MIRRORED, SEARCH_COSINE, 400, 400, 64);
@@ -524,6 +540,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tcase, clusters__equal_a_brute_force, 0, METRICS * MIXTURES);
     tcase_add_loop_test(large, clusters__cover_several_bands, 0, 2 * SHAPES);
     tcase_add_loop_test(large, clusters__take_few_exact_scores, 0, 4 * METRICS);
+    tcase_add_loop_test(tcase, clusters__are_found_for_few_queries, 0, 2 * METRICS);
     tcase_add_test(tcase, clusters__that_rounding_orders_are_scored_together_and_once);
     tcase_add_loop_test(large, sparse_rows__skip_most_ties_at_zero_and_equal_a_brute_force, 0,
                         2 * SHAPES);
