@@ -578,6 +578,10 @@ class Readers(unittest.TestCase):
                 expected = outcome(text)
             self.assertEqual(outcome(text), expected, line)
 
+    def test_the_vectors_of_json_lines_may_be_named_object(self):
+        text = json_lines(pd.DataFrame({"object": X.tolist(), "embedding": "minilm"}))
+        np.testing.assert_array_equal(read("json", text, vectors="object").values, X)
+
     def test_a_full_disk_is_reported_for_json(self):
         full = mock.Mock(io.BufferedRandom, **{"write.side_effect": OSError(errno.ENOSPC, "No space left on device")})
         with ON_DISK, mock.patch.object(tempfile, "TemporaryFile", return_value=full) as create:

@@ -42,7 +42,7 @@ def _fields(record: dict[str, Any], prefix: str = "") -> Iterator[tuple[str, Any
     for key, value in record.items():
         if _is_list_of(value, dict) and len(value) == 1:
             value = value[0]
-        elif key == "embedding" == record.get("object") and isinstance(value, str):
+        elif isinstance(value, str) and key == "embedding" == str(record.get("object")):
             value = _decoded(value)
         if isinstance(value, dict) and not is_spark_vector(value) and prefix.count(".") < _DEPTH_MAX:
             yield from _fields(value, f"{prefix}{key}.")
