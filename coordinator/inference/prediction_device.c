@@ -85,8 +85,9 @@ static int load_model(void *user, const struct chosen_device *chosen, struct nn_
 }
 
 /* Returns false if the prediction is refused, with the cause in `error`. */
-static bool open_device(struct prediction_device *device, bool has_begun, struct nn_error *error)
+static bool open_device(struct prediction_device *device, struct nn_error *error)
 {
+    const bool has_warned = device->has_served && !device->is_serving;
     const bool is_forked = device_choice_is_forked(device->choice);
     int err =
         device->chosen.device ? 0 : chosen_device_open(&device->chosen, device->choice, error);
@@ -94,13 +95,17 @@ static bool open_device(struct prediction_device *device, bool has_begun, struct
     if (err == 0)
         err = chosen_device_prove(&device->chosen, load_model, device, NULL, error);
     device->is_serving = err == 0;
-    if (err == 0)
+    if (err == 0) {
+        device->has_served = true;
         return true;
-    const enum device_verdict verdict = device_verdict(device->choice, err, has_begun || is_forked);
+    }
+    const enum device_verdict verdict =
+        device_verdict(device->choice, err, device->has_served || is_forked);
+    const bool may_recover = verdict == DEVICE_REFUSED || (err == NN_ENOMEM && !is_forked);
 
-    if (verdict == DEVICE_REPLACED)
+    if (verdict == DEVICE_REPLACED && !has_warned)
         device_warning(device->warning, "predicting", NULL, error->text);
-    device->is_wanted = device_choice_is_named(device->choice) && !is_forked && err != NN_EINVAL;
+    device->is_wanted = device_choice_is_named(device->choice) && may_recover;
     return verdict != DEVICE_REFUSED;
 }
 
@@ -109,8 +114,7 @@ int prediction_device_require(struct prediction_device *device, struct nn_error 
     if (!device_choice_is_named(device->choice))
         return EXIT_DONE;
     enter(device);
-    const bool may_start =
-        !device->is_wanted || device->executor || open_device(device, false, error);
+    const bool may_start = !device->is_wanted || device->executor || open_device(device, error);
 
     leave(device);
     if (may_start)
@@ -139,7 +143,7 @@ bool prediction_device_takes(struct prediction_device *device, const struct bloc
     enter(device);
     if (is_automatic && device->is_wanted && !device->executor &&
         is_faster(block, threads, opening_s))
-        open_device(device, true, &why);
+        open_device(device, &why);
     const bool takes = is_automatic ? device->executor != NULL : device->is_serving;
 
     leave(device);
@@ -156,7 +160,7 @@ static void provide(struct prediction_device *device, size_t count)
         free_executor(device);
     }
     if (!device->executor)
-        open_device(device, true, &why);
+        open_device(device, &why);
 }
 
 bool prediction_device_run(struct prediction_device *device, const float *samples, size_t count,

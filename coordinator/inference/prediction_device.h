@@ -8,9 +8,10 @@
  * DESIGN: a named device is opened and proved before any work, and gets all of it.  `auto` opens a
  * card only for a prediction that repays the start of the driver, and keeps it for later ones.  A
  * device that fails is closed with one warning, and the CPU computes the rest.  A named device is
- * tried again for the next prediction.  The child of a fork cannot use a driver that its parent has
- * started, so it predicts on the CPU, whatever was chosen.  Between two calls the model is idle: it
- * may have to give up its memory on the card, and is then opened and proved again.
+ * tried again for the next prediction, and for later ones only while it is full.  Once the model
+ * has passed its proof, it is never refused.  The child of a fork cannot use a driver that its
+ * parent has started, so it predicts on the CPU, whatever was chosen.  Between two calls the model
+ * is idle: it may have to give up its memory on the card, and is then opened and proved again.
  */
 
 #include <cluster/proto/blocks.h>
@@ -31,6 +32,7 @@ struct prediction_device {
 
     pthread_mutex_t lock;                 /* for all below */
     bool is_serving;                      /* it has been opened, and has not failed since */
+    bool has_served;                      /* the model has passed its proof at some time */
     uint32_t samples_max;                 /* for which it takes memory */
     char warning[PREDICTION_WARNING_MAX]; /* "": there is none to take */
 

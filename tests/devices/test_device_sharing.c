@@ -182,6 +182,52 @@ START_TEST(models__that_are_idle_do_not_hold_on_to_a_lost_context)
 }
 END_TEST
 
+static void check_stays_on_cpu(struct member *member)
+{
+    char warning[PREDICTION_WARNING_MAX];
+    struct nn_error error;
+
+    for (int call = 0; call < 3; call++) {
+        ck_assert_int_eq(prediction_device_require(&member->device, &error), 0);
+        ck_assert(!predicts_on_card(member, 4));
+        ck_assert(prediction_device_take_warning(&member->device, warning) == (call == 0));
+    }
+}
+
+START_TEST(models__whose_context_stays_lost_warn_once_and_are_not_refused)
+{
+    struct chosen_device holder;
+    struct nn_error error;
+
+    setenv("STAND_IN_LOST_AFTER_LAUNCHES", "8", 1);
+    open_members();
+    ck_assert_int_eq(chosen_device_open(&holder, gpu, &error), 0);
+    ck_assert(predicts_on_card(&members[0], 4));
+    while (predicts_on_card(&members[1], 4))
+        continue;
+    check_stays_on_cpu(&members[1]);
+    check_stays_on_cpu(&members[0]);
+    ck_assert_int_ne(prediction_device_require(&members[2].device, &error), 0);
+    chosen_device_close(&holder);
+    close_members();
+}
+END_TEST
+
+START_TEST(model__that_has_given_up_its_memory_uses_the_cpu_until_there_is_some)
+{
+    setenv("STAND_IN_MEMORY_MIB", "16", 1);
+    setenv("STAND_IN_EXCLUSIVE", "1", 1); /* each new context reads the settings */
+    open_members();
+    ck_assert(predicts_on_card(members, 4));
+    nn_idle_give_up_all(members[0].device.chosen.device);
+    setenv("STAND_IN_TAKEN_MIB", "16", 1);
+    check_stays_on_cpu(members);
+    unsetenv("STAND_IN_TAKEN_MIB");
+    ck_assert(predicts_on_card(members, 4));
+    close_members();
+}
+END_TEST
+
 static bool forks_after_freeing;
 static int child_status = -1;
 
@@ -381,18 +427,21 @@ END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {model__takes_memory_for_the_samples_that_it_gets,
-                                  models__that_are_idle_stay_within_the_budget,
-                                  models__on_several_threads_take_memory_from_each_other,
-                                  models__that_are_idle_do_not_hold_on_to_a_lost_context,
-                                  model__that_is_giving_up_leaves_a_forked_child_no_freed_executor,
-                                  context__of_training_serves_a_prediction,
-                                  context__is_not_kept_on_a_card_that_admits_one_process,
-                                  card__that_shares_the_hosts_memory_may_have_a_full_page_cache,
-                                  matrices__of_all_choices_share_a_card,
-                                  matrices__get_the_memory_of_idle_models,
-                                  panels__yield_to_models_unless_one_is_lent,
-                                  proofs__a_card_that_fails_one_does_the_other_work};
+    const TTest *const tests[] = {
+        model__takes_memory_for_the_samples_that_it_gets,
+        models__that_are_idle_stay_within_the_budget,
+        models__on_several_threads_take_memory_from_each_other,
+        models__that_are_idle_do_not_hold_on_to_a_lost_context,
+        models__whose_context_stays_lost_warn_once_and_are_not_refused,
+        model__that_has_given_up_its_memory_uses_the_cpu_until_there_is_some,
+        model__that_is_giving_up_leaves_a_forked_child_no_freed_executor,
+        context__of_training_serves_a_prediction,
+        context__is_not_kept_on_a_card_that_admits_one_process,
+        card__that_shares_the_hosts_memory_may_have_a_full_page_cache,
+        matrices__of_all_choices_share_a_card,
+        matrices__get_the_memory_of_idle_models,
+        panels__yield_to_models_unless_one_is_lent,
+        proofs__a_card_that_fails_one_does_the_other_work};
 
     return RUN_SUITE("device_sharing", tests);
 }

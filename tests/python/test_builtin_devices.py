@@ -199,13 +199,13 @@ class Faults(Case):
             with mock.patch.dict(os.environ, card(wrong_bits=1)):
                 self.assertRaisesRegex(gradwire.PeerError, WRONG_BITS, call, "gpu")
 
-    def test_python_warns_of_a_lost_card_and_tries_it_again(self):
+    def test_python_warns_once_of_a_lost_card(self):
         model, x = gradwire.Model.load(self.home / "cpu"), np.tile(X, (600, 1))
         lost = card(lost_after_launches=LAUNCHES_OF_OPENING)
         with mock.patch.dict(os.environ, lost), self.assertWarnsRegex(UserWarning, FALLBACK):
             np.testing.assert_array_equal(model.predict_proba(x, device="gpu"), model.predict_proba(x, device="cpu"))
-        with mock.patch.dict(os.environ, card(busy=1)):
-            self.assertRaisesRegex(gradwire.PeerError, "cannot use gpu:0", model.predict, X, device="gpu")
+        with mock.patch.dict(os.environ, card(busy=1)), warnings.catch_warnings(action="error"):
+            np.testing.assert_array_equal(model.predict(X, device="gpu"), model.predict(X, device="cpu"))
 
     def test_auto_counts_cards_for_nodes_by_their_files(self):
         self.write(dict.fromkeys(["nvidia0", "nvidia1", "nvidia2", "nvidiactl", "nvidia-uvm"], ""), "dev")
