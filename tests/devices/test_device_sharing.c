@@ -228,6 +228,28 @@ START_TEST(model__that_has_given_up_its_memory_uses_the_cpu_until_there_is_some)
 }
 END_TEST
 
+START_TEST(refusal__rounds_free_memory_down)
+{
+    struct chosen_device holder;
+    struct device_memory *memory;
+    struct nn_lane *lane;
+    struct nn_error error;
+
+    setenv("STAND_IN_MEMORY_MIB", "16", 1);
+    setenv("STAND_IN_TAKEN_MIB", "15", 1);
+    open_members();
+    ck_assert_int_eq(chosen_device_open(&holder, gpu, &error), 0);
+    ck_assert_int_eq(nn_lane_open(&lane, holder.device, (struct nn_lane_config){0}, &error), 0);
+    ck_assert_int_eq(nn_lane_allocate(lane, MIB / 2, &memory), 0);
+    ck_assert_int_ne(prediction_device_require(&members[0].device, &error), 0);
+    ck_assert_msg(strstr(error.text, "it has 0 MiB free"), "%s", error.text);
+    nn_lane_release(lane, memory);
+    nn_lane_free(lane);
+    chosen_device_close(&holder);
+    close_members();
+}
+END_TEST
+
 static bool forks_after_freeing;
 static int child_status = -1;
 
@@ -434,6 +456,7 @@ int main(void)
         models__that_are_idle_do_not_hold_on_to_a_lost_context,
         models__whose_context_stays_lost_warn_once_and_are_not_refused,
         model__that_has_given_up_its_memory_uses_the_cpu_until_there_is_some,
+        refusal__rounds_free_memory_down,
         model__that_is_giving_up_leaves_a_forked_child_no_freed_executor,
         context__of_training_serves_a_prediction,
         context__is_not_kept_on_a_card_that_admits_one_process,

@@ -207,17 +207,18 @@ static int refuse(struct nn_executor *executor, uint64_t available, uint64_t res
                        "most 16 GiB, and a convolution may have at most 65535 groups");
     }
     const uint64_t needed = least.end + least.rows;
+    const unsigned long long free_mib = available * sizeof(float) >> 20; /* rounded down */
 
     if (needed + reserve <= available) {
         return nn_fail(&executor->error, NN_ENOMEM, NULL,
                        "it has %llu MiB free, but its driver does not allocate the %llu MiB that "
                        "this model needs, as can happen under ulimit -v",
-                       mib_of(available), mib_of(needed));
+                       free_mib, mib_of(needed));
     }
     return nn_fail(&executor->error, NN_ENOMEM, NULL,
                    "it has %llu MiB free, which is not enough for this model: that needs %llu MiB, "
                    "and %llu MiB are left for other programs",
-                   mib_of(available), mib_of(needed), mib_of(reserve));
+                   free_mib, mib_of(needed), mib_of(reserve));
 }
 
 /* Free memory can shrink at any time, so a refusal is answered by asking for less. */
