@@ -109,6 +109,11 @@ static bool open_device(struct prediction_device *device, struct nn_error *error
     return verdict != DEVICE_REFUSED;
 }
 
+bool prediction_device_is_ready(const struct prediction_device *device)
+{
+    return !device_choice_is_named(device->choice) || !device->is_wanted || device->is_serving;
+}
+
 int prediction_device_require(struct prediction_device *device, struct nn_error *error)
 {
     if (!device_choice_is_named(device->choice))
@@ -132,13 +137,20 @@ static bool is_faster(const struct block *block, uint32_t threads, double fixed_
     return fixed_s + copies_s < cpu_s;
 }
 
+bool prediction_device_may_take(const struct prediction_device *device, const struct block *block,
+                                uint32_t threads)
+{
+    return device->is_wanted &&
+           (device->choice.kind != DEVICE_AUTO || is_faster(block, threads, call_s));
+}
+
 bool prediction_device_takes(struct prediction_device *device, const struct block *block,
                              uint32_t threads)
 {
     const bool is_automatic = device->choice.kind == DEVICE_AUTO;
     struct nn_error why;
 
-    if (!device->is_wanted || (is_automatic && !is_faster(block, threads, call_s)))
+    if (!prediction_device_may_take(device, block, threads))
         return false;
     enter(device);
     if (is_automatic && device->is_wanted && !device->executor &&
@@ -186,7 +198,9 @@ bool prediction_device_run(struct prediction_device *device, const float *sample
 bool prediction_device_take_warning(struct prediction_device *device,
                                     char out[PREDICTION_WARNING_MAX])
 {
-    pthread_mutex_lock(&device->lock);
+    out[0] = '\0';
+    if (pthread_mutex_trylock(&device->lock) != 0)
+        return false;
     text_format(out, PREDICTION_WARNING_MAX, "%s", device->warning);
     device->warning[0] = '\0';
     pthread_mutex_unlock(&device->lock);

@@ -27,11 +27,11 @@ enum { PREDICTION_WARNING_MAX = DEVICE_WARNING_MAX };
 struct prediction_device {
     const struct nn_model *model;
     const float *weights;
-    _Atomic bool is_wanted; /* false: the choice is the CPU, or has been given up for good */
+    _Atomic bool is_wanted;  /* false: the choice is the CPU, or has been given up for good */
+    _Atomic bool is_serving; /* it has been opened, and has not failed since */
     struct device_choice choice;
 
     pthread_mutex_t lock;                 /* for all below */
-    bool is_serving;                      /* it has been opened, and has not failed since */
     bool has_served;                      /* the model has passed its proof at some time */
     uint32_t samples_max;                 /* for which it takes memory */
     char warning[PREDICTION_WARNING_MAX]; /* "": there is none to take */
@@ -47,6 +47,12 @@ void prediction_device_init(struct prediction_device *device, struct device_choi
                             const struct nn_model *model, const float *weights);
 void prediction_device_fini(struct prediction_device *device);
 
+/* These two never wait.  They say whether prediction_device_require has nothing to do, and whether
+ * prediction_device_takes might open the device or wait for it. */
+bool prediction_device_is_ready(const struct prediction_device *device);
+bool prediction_device_may_take(const struct prediction_device *device, const struct block *block,
+                                uint32_t threads);
+
 /* Call it before each prediction.  It opens a named device that is not open.  Returns 0, or an exit
  * code with the reason in `error`. */
 int prediction_device_require(struct prediction_device *device, struct nn_error *error);
@@ -61,7 +67,8 @@ bool prediction_device_takes(struct prediction_device *device, const struct bloc
 bool prediction_device_run(struct prediction_device *device, const float *samples, size_t count,
                            float *outputs);
 
-/* Gives the line that says why the CPU took over, once.  false: there is none. */
+/* Gives the line that says why the CPU took over, once.  false: there is none, or a different
+ * thread is using the device, and will take it. */
 bool prediction_device_take_warning(struct prediction_device *device,
                                     char out[PREDICTION_WARNING_MAX]);
 

@@ -70,6 +70,7 @@ _Signatures = dict[str, tuple[Any, ...]]
 
 # Both libraries have these.
 _CALLS: _Signatures = {
+    "cluster_refuse_waits": (None, c_bool),
     "last_error": (c_char_p,),
     "cluster_close": (None, c_void_p),
     "attach_file": (c_int, c_void_p, POINTER(FileArray), POINTER(c_uint32)),
@@ -97,7 +98,6 @@ def api() -> ctypes.CDLL:
         "cluster_open_fd": (c_int, _RESULT, c_int),
         "cluster_is_connected": (c_int, c_void_p),
         "cluster_has_device": (c_int, c_void_p),
-        "cluster_refuse_waits": (None, c_bool),
         "cluster_disconnect": (None, c_void_p),
         "cluster_alloc": (c_int, c_void_p, c_size_t, _RESULT),
         "cluster_alloc_private": (c_int, c_void_p, c_size_t, _RESULT),

@@ -7,7 +7,8 @@ import functools
 import os
 import resource
 import weakref
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future
 from ctypes import POINTER, byref, c_bool, c_char_p, c_size_t, c_uint32, c_uint64, c_void_p
 from pathlib import Path
 from typing import Any
@@ -25,6 +26,7 @@ from ._native import library
 from ._owned import cpu_group_number
 from ._sample_file import SampleFile
 from ._thread_limit import thread_limit
+from ._waiting import call_interruptibly
 from ._warnings import warn_caller, warning_in
 from .errors import Error
 
@@ -70,7 +72,22 @@ class _Samples(ctypes.Structure):
         ("device", c_void_p),
         ("thread_limit", c_uint32),
         ("cpu_group", c_uint32),
+        ("may_wait_for_card", c_bool),
     ]
+    in_use: Future[None] | None = None  # by a call on a card, which goes on after Ctrl-C
+
+    def use_on_card(self, call: Callable[[], int]) -> int:
+        in_use = self.in_use = Future()
+
+        def run() -> int:
+            try:
+                return call()
+            finally:
+                in_use.set_result(None)
+
+        code = call_interruptibly(run)
+        self.in_use = None
+        return code
 
 
 @functools.cache
@@ -80,6 +97,8 @@ def _api() -> ctypes.CDLL:
     api.gradwire_compute_model_free.argtypes = (c_void_p,)
     api.gradwire_compute_device_new.argtypes = POINTER(c_void_p), c_void_p, c_char_p, c_char_p
     api.gradwire_compute_device_free.argtypes = (c_void_p,)
+    api.gradwire_compute_device_is_ready.argtypes = (c_void_p,)
+    api.gradwire_compute_device_is_ready.restype = c_bool
     api.gradwire_compute_device_require.argtypes = c_void_p, c_void_p, c_char_p
     api.gradwire_compute_samples_open.argtypes = samples, c_void_p, POINTER(_Input), c_char_p
     api.gradwire_compute_samples_close.argtypes = (samples,)
@@ -136,6 +155,11 @@ def _free(handle: c_void_p, devices: dict[str | None, c_void_p], pid: int) -> No
         _api().gradwire_compute_model_free(handle)
 
 
+def _close_later(samples: _Samples, _borrowed: object, _call: object) -> None:
+    _api().gradwire_compute_samples_close(samples)
+    samples.in_use = None
+
+
 def _with_usual_names(report: bytes, config_path: bytes, weights_path: bytes | None = None) -> bytes:
     for path, name in (config_path, "config.json"), (weights_path, "model.safetensors"):
         if path:
@@ -176,9 +200,11 @@ class LoadedModel:
                 _notes(code, report.value)
             if self._devices.setdefault(device, new) is not new:  # A different thread was first.
                 api.gradwire_compute_device_free(new)
-        if code := api.gradwire_compute_device_require(self._devices[device], self._handle, report):
-            _notes(code, report.value)
-        return self._devices[device]
+        chosen = self._devices[device]
+        if not api.gradwire_compute_device_is_ready(chosen):
+            if code := call_interruptibly(lambda: api.gradwire_compute_device_require(chosen, self._handle, report)):
+                _notes(code, report.value)
+        return chosen
 
     def _compute(
         self, samples: _Samples, device: c_void_p, wants_scores: bool, notes: list[str]
@@ -188,8 +214,13 @@ class LoadedModel:
         samples.device = device
         if samples.is_worth_threads:
             samples.thread_limit, samples.cpu_group = thread_limit() or 0, cpu_group_number()
+
+        def next_part() -> int:
+            code: int = _api().gradwire_compute_predict(self._handle, samples, out.ctypes.data, wants_scores, report)
+            return code
+
         while samples.done < samples.count:  # Python handles signals between the calls.
-            code = _api().gradwire_compute_predict(self._handle, samples, out.ctypes.data, wants_scores, report)
+            code = samples.use_on_card(next_part) if samples.may_wait_for_card else next_part()
             if code or report.value:
                 notes = notes + _notes(code, report.value)
         for note in self._notes + notes:
@@ -208,7 +239,10 @@ class LoadedModel:
             code = api.gradwire_compute_samples_open(samples, self._handle, given, report)
             return self._compute(samples, chosen, wants_scores, _notes(code, report.value))
         finally:
-            api.gradwire_compute_samples_close(samples)
+            if samples.in_use:
+                samples.in_use.add_done_callback(functools.partial(_close_later, samples, (self, x, given)))
+            else:
+                api.gradwire_compute_samples_close(samples)
 
     def predict_file(
         self, path: FilePath, wants_scores: bool, check_values: bool, device: str | None
@@ -218,8 +252,8 @@ class LoadedModel:
         chosen = self._require(device, report)
         file = SampleFile(path, check_values)
 
-        def close(_load: object) -> None:
-            _api().gradwire_compute_samples_close(samples)
+        def close(call: object) -> None:
+            _close_later(samples, self, call)
             file.close()
 
         load: DaemonCall[int] = DaemonCall()
@@ -229,4 +263,4 @@ class LoadedModel:
             return self._compute(samples, chosen, wants_scores, _notes(code, file.bad_images + report.value))
         finally:
             file.abandon()
-            load.add_done_callback(close)  # After Ctrl-C, the load goes on for a while.
+            (samples.in_use or load).add_done_callback(close)  # After Ctrl-C, either goes on for a while.

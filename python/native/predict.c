@@ -112,12 +112,15 @@ static int require_device(void *device, char report[COMPUTE_REPORT_MAX])
     return code == EXIT_DONE ? EXIT_DONE : compute_fail(code, error.text, report);
 }
 
+bool gradwire_compute_device_is_ready(const struct prediction_device *device)
+{
+    return prediction_device_is_ready(device);
+}
+
 int gradwire_compute_device_require(struct prediction_device *device,
                                     const struct compute_model *model,
                                     char report[COMPUTE_REPORT_MAX])
 {
-    if (!device_choice_is_named(device->choice))
-        return EXIT_DONE;
     return compute_as_command(model, require_device, device, report);
 }
 
@@ -295,8 +298,14 @@ int gradwire_compute_predict(struct compute_model *model, struct compute_samples
     pass.block.m = samples->count - samples->done;
     uint32_t fitting = count_threads(&pass, samples->thread_limit);
     struct cpu_group group = {.is_joined = false};
+    const bool may_take = prediction_device_may_take(samples->device, &pass.block, fitting);
 
-    if (samples->device->is_wanted) /* a failure leaves the work to the CPU */
+    if (may_take && !samples->may_wait_for_card) {
+        samples->may_wait_for_card = true;
+        report[0] = '\0';
+        return EXIT_DONE;
+    }
+    if (may_take) /* a failure leaves the work to the CPU */
         compute_as_command(model, choose_device,
                            &(struct choosing){&pass, samples->device, fitting}, report);
     if (pass.device)

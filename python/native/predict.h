@@ -48,6 +48,10 @@ struct compute_samples {
     struct prediction_device *device;
     uint32_t thread_limit; /* 0: none */
     uint32_t cpu_group;    /* without a limit, a long call divides the CPUs with this group */
+
+    /* The first gradwire_compute_predict that might wait for a card only sets this.  The caller
+     * then goes on from a thread that it can abandon. */
+    bool may_wait_for_card;
 };
 
 /* Reads a configuration and its weights.  Without `weights`, it only checks the configuration, and
@@ -65,7 +69,8 @@ COMPUTE_EXPORT int gradwire_compute_device_new(struct prediction_device **out,
                                                const char *choice, char report[COMPUTE_REPORT_MAX]);
 COMPUTE_EXPORT void gradwire_compute_device_free(struct prediction_device *device);
 
-/* Call it before each prediction, as prediction_device_require. */
+/* Unless the device is ready, require it before a prediction.  See prediction_device.h. */
+COMPUTE_EXPORT bool gradwire_compute_device_is_ready(const struct prediction_device *device);
 COMPUTE_EXPORT int gradwire_compute_device_require(struct prediction_device *device,
                                                    const struct compute_model *model,
                                                    char report[COMPUTE_REPORT_MAX]);

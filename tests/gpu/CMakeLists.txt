@@ -34,6 +34,7 @@
 #   STAND_IN_TAKEN_MIB=N            other programs use this much of its memory
 #   STAND_IN_FULL_AFTER=N           N allocations succeed, whether on the card or pinned
 #   STAND_IN_LOST_AFTER_LAUNCHES=N  it is lost after it has run N graphs
+#   STAND_IN_HANGS_AFTER_LAUNCHES=N it prints a line after N graphs, and never answers again
 #   STAND_IN_LOST_AFTER_CALLS=N     it is lost after N calls; opening it takes 6
 #   STAND_IN_WRONG_BITS=1           it rounds towards zero; with 2 it always keeps subnormal numbers,
 #                                   and with 3 it always flushes them

@@ -5,6 +5,7 @@ import json
 import os
 import pickle
 import re
+import signal
 import socket
 import subprocess
 import sys
@@ -47,6 +48,23 @@ if os.fork() == 0:
     sys.exit()
 assert os.wait()[1] == 0
 assert model.predict_proba(x, device="gpu").tobytes() == expected
+"""
+# It repeats a call until Ctrl-C, drops all that the call has used, and exits normally.
+INTERRUPTED = """
+import gc, signal, sys
+import gradwire, numpy as np
+
+signal.signal(signal.SIGINT, signal.default_int_handler)
+model, x = gradwire.Model.load("cpu"), np.load("x.npy")
+call = eval("lambda: " + sys.argv[1])
+try:
+    while True:
+        call()
+except KeyboardInterrupt:
+    pass
+model.predict(x, device="auto")
+del model, x
+gc.collect()
 """
 
 
@@ -206,6 +224,28 @@ class Faults(Case):
             np.testing.assert_array_equal(model.predict_proba(x, device="gpu"), model.predict_proba(x, device="cpu"))
         with mock.patch.dict(os.environ, card(busy=1)), warnings.catch_warnings(action="error"):
             np.testing.assert_array_equal(model.predict(X, device="gpu"), model.predict(X, device="cpu"))
+
+    def test_ctrl_c_ends_a_call_whose_card_hangs(self):
+        in_proof, at_work = 0, 20
+        for call, launches in (
+            ("model.predict(x, device='gpu')", in_proof),
+            ("model.predict(x, device='gpu')", at_work),
+            ("model.predict('x.npy', device='gpu')", at_work),
+            ("gradwire.nearest(x, top=3, device='gpu')", in_proof),
+            ("gradwire.matmul(x, x.T, device='gpu')", at_work),
+        ):
+            command = [sys.executable, "-c", INTERRUPTED, call]
+            variables = os.environ | card(hangs_after_launches=launches)
+            with (
+                self.subTest(call=call, launches=launches),
+                subprocess.Popen(command, cwd=self.home, env=variables, stderr=subprocess.PIPE, text=True) as script,
+            ):
+                try:
+                    self.assertEqual(script.stderr.readline(), "stand-in: the card hangs\n")
+                    script.send_signal(signal.SIGINT)
+                    self.assertEqual((script.wait(LIMIT_S), script.stderr.read()), (0, ""))
+                finally:
+                    script.kill()
 
     def test_auto_counts_cards_for_nodes_by_their_files(self):
         self.write(dict.fromkeys(["nvidia0", "nvidia1", "nvidia2", "nvidiactl", "nvidia-uvm"], ""), "dev")

@@ -15,6 +15,7 @@ from numpy.typing import NDArray
 from .. import _memmaps
 from .._binding import DTYPES, PENDING, check
 from .._cluster_binding import Args, Counters, FileArray, Layout, Method, NearestArgs, Operand, api, local_api
+from .._daemon_call import DaemonCall
 from .._waiting import fatal_interrupt, wait_in_cleanup
 from .._warnings import warn_caller
 from ..errors import Error, InputError, PeerError
@@ -81,6 +82,7 @@ class Call:
     def __init__(self, connection: Handle, distribute: bool | None) -> None:
         self.connection = connection
         self._is_local = isinstance(connection, LocalConnection)
+        self._may_wait = not isinstance(connection, LocalConnection) or connection.has_device
         self._api = local_api() if self._is_local else api()
         self.counters, self.method = Counters(), Method()
         self.shows_progress = False  # in `wait`
@@ -96,11 +98,11 @@ class Call:
         self._earlier_interrupt = fatal_interrupt()
 
     def _ask(self, call: Callable[[], int]) -> None:
-        if self._is_local:
-            check(call(), self._api)
-        else:  # After Ctrl-C, the call may still read the operands.
+        if self._may_wait:  # After Ctrl-C, the call may still read the operands.
             in_use = [*self._until_sent]
-            ask_service(call, lambda: self._discard(in_use))
+            ask_service(call, lambda: self._discard(in_use), self._api)
+        else:
+            check(call(), self._api)
 
     def _discard(self, in_use: list[object]) -> None:
         """Cancels a request that was sent only after the caller had left."""
@@ -235,8 +237,13 @@ class Call:
     def stop(self) -> None:
         """Cancels the request, and waits until it no longer writes its result."""
         wait = self._api.gradwire_future_wait
-        if self.cancel():
+        if not self.cancel():
+            return
+        try:
             wait_in_cleanup(lambda wait_s: wait(self._future, math.ceil(wait_s * 1000)) != PENDING, STOP_WAIT_S)
+        finally:
+            if self._is_local and self._may_wait and self._future and wait(self._future, 0) == PENDING:
+                DaemonCall[object]().start(self._future.free)  # That waits for the card, and keeps the memory so long.
 
     def progress(self) -> float:
         return float(self._api.gradwire_future_progress(self._future)) if self._future else 1.0

@@ -17,7 +17,7 @@ from .._thread_limit import thread_limit
 from .._warnings import warn_caller
 from . import _arithmetic, _averages, _nearest, _short_calls
 from ._call import Call, Pending
-from ._memory import LocalConnection
+from ._memory import LocalConnection, ask_service
 from ._values import Value, value_of
 
 _Result = TypeVar("_Result")
@@ -35,6 +35,7 @@ class InProcess:
     def __init__(self, threads: int | None = None, progress: bool | None = None, device: str | None = None) -> None:
         self._threads, self._progress = threads, progress
         self._choice = None if device is None else _cards.text_of(device).encode()
+        self._may_name_device = self._choice not in (None, b"cpu", b"auto")
         self._device = ctypes.c_void_p()  # lasts as long as the process
         self.counters, self.method = Counters(), Method()  # of the latest call
 
@@ -44,7 +45,11 @@ class InProcess:
     def _call(self, has_new_results: bool = False) -> Call:
         api, pointer = local_api(), ctypes.c_void_p()
         connection = LocalConnection(pointer, api.gradwire_cluster_close)
-        check(api.gradwire_compute_matrix_device(self._choice, True, self._device), api)
+        if self._may_name_device:
+            ask_service(lambda: api.gradwire_compute_matrix_device(self._choice, True, self._device), library=api)
+        else:
+            check(api.gradwire_compute_matrix_device(self._choice, True, self._device), api)
+        connection.has_device = bool(self._device)
         check(api.gradwire_compute_open(pointer, self._limit(), cpu_group_number(), self._device, has_new_results), api)
         call = Call(connection, distribute=False)
         call.counters, call.method, call.shows_progress = self.counters, self.method, shows_progress(self._progress)
@@ -57,8 +62,7 @@ class InProcess:
         return result
 
     def matmul(self, a: ArrayLike, b: ArrayLike, out: NDArray[Any] | None) -> NDArray[Any]:
-        may_be_short = self._choice in (None, b"cpu", b"auto")
-        product = _short_calls.multiply(a, b, out, self._limit, self.counters) if may_be_short else None
+        product = None if self._may_name_device else _short_calls.multiply(a, b, out, self._limit, self.counters)
         if product is not None:
             self.method.arithmetic, self.method.device = _BLAS, b"cpu"
             return product

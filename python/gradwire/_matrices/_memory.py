@@ -39,6 +39,8 @@ class Handle:
 class LocalConnection(Handle):
     """Takes the place of a connection to a service, for one call that is computed in this process."""
 
+    has_device = False
+
 
 class CachedCopy(Handle):
     """An array that the service keeps. To NumPy's rules it holds floats, whatever it was made from."""
@@ -47,19 +49,22 @@ class CachedCopy(Handle):
     id_column: int | None = None  # see _id_column.find
 
 
-def ask_service(call: Callable[[], int], discard: Callable[[], object] = lambda: None) -> None:
-    """Makes a call of the C client that may wait for the service. It must refer to all memory that the client uses.
+def ask_service(
+    call: Callable[[], int], discard: Callable[[], object] = lambda: None, library: ctypes.CDLL | None = None
+) -> None:
+    """Makes a call that may wait for the service, or in the local library open a card. It must refer to all its memory.
 
     Most calls need not wait, and only the others get a thread.
     """
-    refuse_waits = api().gradwire_cluster_refuse_waits
+    library = library or api()
+    refuse_waits = library.gradwire_cluster_refuse_waits
     try:
         refuse_waits(True)
-        status = check(call())
+        status = check(call(), library)
     finally:
         refuse_waits(False)
     if status == PENDING:
-        call_interruptibly(lambda: check(call()), discard)
+        call_interruptibly(lambda: check(call(), library), discard)
 
 
 def machine_bytes() -> int:

@@ -12,6 +12,7 @@ from .. import _tensors
 from .._binding import check
 from .._cluster_binding import CardProduct, local_api
 from ..errors import InputError
+from ._memory import ask_service
 
 
 def _is_dense_cuda(value: Any) -> bool:
@@ -29,7 +30,8 @@ def share_a_card(a: Any, b: Any, out: Any) -> bool:
 def open_card(tensor: Any) -> ctypes.c_void_p:
     """Raises InputError if the kernels cannot run on the tensor's card."""
     api, device = local_api(), ctypes.c_void_p()
-    check(api.gradwire_compute_matrix_device(f"gpu:{tensor.get_device()}".encode(), False, device), api)
+    choice = f"gpu:{tensor.get_device()}".encode()
+    ask_service(lambda: api.gradwire_compute_matrix_device(choice, False, device), library=api)
     return device
 
 

@@ -11,6 +11,18 @@ enum { DEVICE_KINDS = DEVICE_OPENCL + 1 };
 /* By kind, and then by the card of gpu:N. */
 static struct matrix_device *_Atomic devices[DEVICE_KINDS + DEVICE_CARDS_MAX];
 
+static _Thread_local bool refuses_waits;
+
+void gradwire_cluster_refuse_waits(bool refuses)
+{
+    refuses_waits = refuses;
+}
+
+bool local_devices_refuse_waits(void)
+{
+    return refuses_waits;
+}
+
 static int find_device(struct device_choice choice, struct matrix_device **out)
 {
     struct matrix_device *_Atomic *place =
@@ -37,6 +49,10 @@ int gradwire_compute_matrix_device(const char *choice, bool may_have_failed,
         return error_set(GRADWIRE_EINVAL, "device: %s", error.text);
     if (find_device(parsed, out) < 0)
         return error_set(GRADWIRE_ENOMEM, "not enough memory");
+    if (!matrix_device_is_named(*out) || matrix_device_is_open(*out))
+        return 0;
+    if (refuses_waits)
+        return GRADWIRE_PENDING;
     local_run_begin_task(); /* a forked child must not inherit the device's lock */
     const bool is_usable = matrix_device_require(*out, &error) ||
                            (may_have_failed && matrix_device_has_been_open(*out));

@@ -9,6 +9,11 @@
 #include <blocks/matrix_device.h>
 #include <python/native/export.h>
 
+/* As in libgradwire: while this thread has it set, a call that would first have to open a card
+ * returns GRADWIRE_PENDING, and has had no effect. */
+COMPUTE_EXPORT void gradwire_cluster_refuse_waits(bool refuses);
+bool local_devices_refuse_waits(void);
+
 /* After gradwire_compute_start_matrices.  NULL is the default choice, and the result for the CPU.
  * It opens a named device.  `may_have_failed` accepts one that has failed since it was opened, for
  * a call that the CPU can compute instead.  Returns a gradwire_status. */

@@ -7,6 +7,7 @@
 #include <coordinator/serve/call.h>
 #include <lib/src/error.h>
 #include <lib/src/matrix/service_future.h>
+#include <python/native/matrices/local_devices.h>
 #include <python/native/matrices/local_run.h>
 #include <python/native/stack.h>
 
@@ -30,7 +31,7 @@ struct gradwire_future {
     struct reply_details details;
     bool is_open; /* the call holds its operands */
 
-    /* A long call runs on a thread of its own, so that the caller can see signals. */
+    /* A call that is long or uses a card has its own thread, so that the caller sees signals. */
     pid_t thread_pid; /* 0: there is no such thread */
     pthread_t thread;
     pthread_mutex_t mutex;
@@ -162,7 +163,7 @@ static void *compute(void *arg)
 static void begin(struct gradwire_future *future)
 {
     const struct operation *operation = &future->call.operation;
-    const bool is_short = local_run_is_short(operation);
+    const bool is_short = local_run_is_short(operation) && !operation->block.has_device;
 
     pthread_mutex_init(&future->mutex, NULL);
     background_cond_init(&future->ended);
@@ -176,16 +177,28 @@ struct opening {
     struct gradwire_future *future;
     struct service_request *request;
     struct service_layout *layouts;
+    bool refuses_waits, is_refused;
 };
+
+/* A named device is open by now. */
+static bool may_open_card(const struct matrix_device *device, const struct block *block)
+{
+    return device && !matrix_device_is_named(device) && block_has_factors(block) &&
+           matrix_device_repays_start(block);
+}
 
 static void *open_call(void *arg)
 {
-    const struct opening *opening = arg;
+    struct opening *opening = arg;
     struct gradwire_future *future = opening->future;
     struct block *block = &future->call.operation.block;
 
     local_run_begin_task(); /* a search may estimate its matches */
-    if (call_describe(block, opening->request, &future->reply)) {
+    const bool is_valid = call_describe(block, opening->request, &future->reply);
+
+    opening->is_refused =
+        is_valid && opening->refuses_waits && may_open_card(future->cluster->threads.device, block);
+    if (is_valid && !opening->is_refused) {
         block->has_device = matrix_device_takes(future->cluster->threads.device, block);
         future->call.operation.device_budget =
             matrix_device_budget(future->cluster->threads.device);
@@ -210,9 +223,18 @@ int future_start(struct gradwire_cluster *cluster, struct service_request *reque
     future->cluster = cluster;
     future->details = config->details;
     future->call.operation.where = OPERATION_LOCAL;
-    if (!compute_with_stack(open_call, &(struct opening){future, request, layouts})) {
+    struct opening opening = {.future = future,
+                              .request = request,
+                              .layouts = layouts,
+                              .refuses_waits = local_devices_refuse_waits()};
+
+    if (!compute_with_stack(open_call, &opening)) {
         free(future);
         return error_set(GRADWIRE_ENOMEM, "cannot start a thread with a larger stack");
+    }
+    if (opening.is_refused) {
+        free(future);
+        return GRADWIRE_PENDING;
     }
     if (future->is_open)
         begin(future);

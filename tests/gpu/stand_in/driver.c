@@ -19,6 +19,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/queue.h>
+#include <unistd.h>
 
 #define EXPORTED __attribute__((visibility("default")))
 #define AS_DECLARATION(name, symbol, ...)                                                          \
@@ -47,6 +48,7 @@ struct card {
     size_t total_len, used_len;
     size_t cached_len; /* is reported as used, but can be allocated */
     long calls_left, launches_left, allocations_left; /* before a fault, or NEVER */
+    long launches_to_hang;
     bool is_lost, is_eager;
     enum arithmetic arithmetic;
     LIST_HEAD(, allocation) allocations;
@@ -249,6 +251,7 @@ unsigned stand_in_context_retain(cuda_context *context, int card)
                                     .used_len = (size_t)fault(card, "TAKEN_MIB", 0) << 20,
                                     .calls_left = fault(card, "LOST_AFTER_CALLS", NEVER),
                                     .launches_left = fault(card, "LOST_AFTER_LAUNCHES", NEVER),
+                                    .launches_to_hang = fault(card, "HANGS_AFTER_LAUNCHES", NEVER),
                                     .allocations_left = fault(card, "FULL_AFTER", NEVER),
                                     .arithmetic = (enum arithmetic)fault(card, "WRONG_BITS", 0),
                                     .is_eager = setting("EAGER", 0)};
@@ -404,6 +407,13 @@ static void run_work(const struct card *card, const struct work *work)
 }
 
 /* A lost card drops its work. */
+static void hang(void)
+{
+    fputs("stand-in: the card hangs\n", stderr);
+    for (;;)
+        pause();
+}
+
 static void run_until(struct stream *stream, uint64_t position)
 {
     struct card *card = stream->card;
@@ -411,6 +421,8 @@ static void run_until(struct stream *stream, uint64_t position)
     for (; stream->finished < position; stream->finished++) {
         struct work *work = STAILQ_FIRST(&stream->queue);
 
+        if (work->graph && count_down(&card->launches_to_hang))
+            hang();
         if (work->graph)
             card->is_lost |= count_down(&card->launches_left);
         if (!card->is_lost)
