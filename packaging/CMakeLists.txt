@@ -46,7 +46,7 @@ add_custom_target(manual ALL
     -P ${CMAKE_CURRENT_SOURCE_DIR}/manual.cmake
   VERBATIM)
 install(DIRECTORY ${manual}/ DESTINATION ${CMAKE_INSTALL_DATAROOTDIR}/doc/gradwire)
-install(FILES gradwire-node.service DESTINATION lib/systemd/system)
+install(FILES gradwire-node.service rdt-tunnel@.service DESTINATION lib/systemd/system)
 
 if(NOT GRADWIRE_CORE) # A package has every feature.
   include(debian/packages.cmake)

@@ -40,7 +40,8 @@ target. Both sides run until SIGINT, SIGTERM or SIGHUP.
 Half-closes and resets are passed on, and a connection that is not read delays
 no other. Connections outlast an outage that is shorter than the timeout. After
 a longer one, or when a side stops, they are reset, and the client connects
-again by itself.
+again by itself. Host names are resolved again for each connection. An idle
+tunnel sends a keep-alive every 25 seconds.
 
 # KEYS
 
@@ -97,8 +98,8 @@ holds the command for as long as the listener runs.
 
 *-w*, *--timeout* _SECONDS_
 	Give up on a peer that does not respond, from 0.1 to 86400. The default is 10
-	while connecting and then 60, but 2.5 once the peer's port has closed (10
-	with *--tcp*).
+	while connecting and then 60, or 900 in a tunnel, but 2.5 once the peer's port
+	has closed (10 with *--tcp*). An idle tunnel notices a closed port later.
 	A peer whose input or output is blocked still responds. A tunnel's listener
 	waits as long for its target to accept a connection, by default 10 seconds.
 

@@ -127,7 +127,7 @@ def check_matmul(root):
 
 def check_service(root):
     run("systemd-analyze", "verify", f"--root={root.path}", "--man=no", "--recursive-errors=no",
-        "gradwire-node.service")
+        "gradwire-node.service", "rdt-tunnel@example.service")
 
 
 def compile_in(root, module, source):

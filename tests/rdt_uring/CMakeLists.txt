@@ -113,10 +113,18 @@ gradwire_script_test(NAME rdt_t49_clocks LABELS netns
 gradwire_script_test(NAME rdt_blocking_programs LABELS e2e musl TIMEOUT 180
   COMMAND ${here}/blocking_programs.py ${PROJECT_BINARY_DIR})
 
-set(tunnel_sources frame log peer reorder sender sockets stream window)
+set(tunnel_sources addresses frame keepalive log peer reorder sender sockets stream window)
 list(TRANSFORM tunnel_sources REPLACE "(.+)" "${PROJECT_SOURCE_DIR}/rdt/tools/tunnel/\\1.c")
 gradwire_test(NAME test_uring_tunnel SOURCES test_tunnel.c ${tunnel_sources} LIBS rdt::rdt)
 target_compile_definitions(test_uring_tunnel PRIVATE _GNU_SOURCE)
+gradwire_test(NAME test_uring_tunnel_keepalive SOURCES test_tunnel_keepalive.c ${tunnel_sources}
+  LIBS rdt::rdt)
+target_compile_definitions(test_uring_tunnel_keepalive PRIVATE _GNU_SOURCE)
+add_library(names_from_file MODULE names_from_file.c)
+target_compile_definitions(names_from_file PRIVATE _GNU_SOURCE)
+target_link_libraries(names_from_file PRIVATE ${CMAKE_DL_LIBS})
+set_target_properties(names_from_file PROPERTIES C_VISIBILITY_PRESET default
+  LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
 gradwire_script_test(NAME rdt_tunnel LABELS e2e TIMEOUT 180
   COMMAND ${here}/tunnel.py ${PROJECT_BINARY_DIR} Quick)
 gradwire_script_test(NAME rdt_tunnel_long LABELS e2e long TIMEOUT 300

@@ -8,6 +8,7 @@ import pathlib
 import random
 import re
 import resource
+import select
 import shlex
 import signal
 import socket
@@ -88,7 +89,7 @@ class Case(unittest.TestCase):
 
     def serve(self, *words, **settings):
         process = self.start(*words, **settings)
-        process.port = int(self.wait_for(process, r"^listening on 127\.0\.0\.1:(\d+)")[1])
+        process.port = int(self.wait_for(process, r"^listening on 127\.0\.0\.\d:(\d+)")[1])
         return process
 
     def listener(self, *options, port=0, **settings):
@@ -373,10 +374,75 @@ class Long(Case):
         clients = [self.client(listener) for _ in range(3)]
         pairs = [self.connect(client) for client in clients[:2] for _ in range(1024)]
         waiting = self.dial(clients[0])
+        self.wait_for(clients[0], "must wait: 1024 are open")
         self.assert_refused(clients[2])
         self.exchange(*pairs[-1])
         self.exchange(*pairs[0])
         self.exchange(waiting, self.accept())
+
+    def test_a_closed_connection_is_given_up_and_a_half_closed_one_is_kept(self):
+        _, client = self.tunnel()
+        kept, (near, far) = self.connect(client), self.connect(client)
+        kept[0].shutdown(socket.SHUT_WR)
+        near.setsockopt(socket.IPPROTO_TCP, socket.TCP_LINGER2, 7)  # not 60 s, but longer than one probe
+        near.close()
+        self.assertEqual(read_all(far), b"")
+        errors = select.poll()
+        errors.register(far, select.POLLERR)
+        self.assertTrue(errors.poll(LIMIT_S * 1000))
+        send_all(kept[1], b"late answer")
+        self.assertEqual(read_all(kept[0]), b"late answer")
+
+    def test_a_program_writes_little_ahead_of_a_slow_link(self):
+        _, client = self.tunnel("--rate-limit", "1mbit")
+        self.target.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, b"reno")  # BBR takes a larger buffer
+        for step in 1, -1:
+            writer, reader = self.connect(client)[::step]
+            writer.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, b"reno")
+            writer.setblocking(False)
+            ahead = 0
+            for _ in range(30):
+                with contextlib.suppress(BlockingIOError):
+                    while True:
+                        ahead += writer.send(bytes(8192))
+                self.assertLess(ahead, 500_000)
+                ahead -= len(reader.recv(1 << 20))
+
+    def with_names(self, address):
+        """Returns the file that holds the address of every name, and a wrapper that uses it."""
+        names = self.state / "names"
+        names.write_text(address)
+        preload = f"LD_PRELOAD={BUILD}/bin-tests/libnames_from_file.so"
+        return names, ("env", preload, f"NAMES_FILE={names}", "ASAN_OPTIONS=verify_asan_link_order=0")
+
+    def test_a_client_finds_a_listener_whose_name_has_a_new_address(self):
+        for farewell in signal.SIGTERM, signal.SIGSTOP:
+            names, wrapper = self.with_names("127.0.0.1")
+            first = self.listener()
+            client = self.serve(f"server.test:{first.port}", "--from", 0, wrapper=wrapper)
+            self.exchange(*self.connect(client))
+            self.serve("--listen", f"127.0.0.2:{first.port}", "--to", self.target_port)
+            names.write_text("127.0.0.2")
+            first.send_signal(farewell)
+            self.wait_for(client, "new address" if farewell == signal.SIGSTOP else "connecting again")
+            self.exchange(*self.connect(client))
+
+    def test_a_lookup_of_the_target_delays_no_open_connection_and_may_fail(self):
+        names, wrapper = self.with_names("127.0.0.1")
+        listener = self.serve("--listen", "127.0.0.1:0", "--to", f"target.test:{self.target_port}", wrapper=wrapper)
+        client = self.client(listener)
+        earlier = self.connect(client)
+        self.target = self.enterContext(socket.create_server(("127.0.0.2", self.target_port)))
+        names.unlink()
+        os.mkfifo(names)
+        near = self.dial(client)
+        with names.open("w") as answer:
+            self.exchange(*earlier)
+            answer.write("127.0.0.2")
+        self.exchange(near, self.accept())
+        names.unlink()
+        self.exchange(*self.connect(client))
+        self.wait_for(listener, "using its earlier address")
 
     def test_a_side_that_is_no_tunnel_is_refused(self):
         for options in (), ("--no-input",):

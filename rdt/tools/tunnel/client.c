@@ -105,10 +105,13 @@ void client_on_closed(struct client *c, enum rdt_closed reason, const char *why,
 
 static void dial(struct client *c, uint64_t now_ns)
 {
+    if (c->address_idx >= c->config.listener->count)
+        c->address_idx = 0;
     const struct rdt_addr *address = &c->config.listener->list[c->address_idx];
     int err = c->config.tcp ? rdt_uring_allow_tcp(c->driver, address) : 0;
     struct rdt_conn conn;
 
+    c->dialed = *address;
     c->dialed_ns = now_ns;
     if (!err)
         err = rdt_connect(c->ep, address, now_ns, &conn);
@@ -133,6 +136,7 @@ static void set_ready(struct client *c)
     c->state = CLIENT_READY;
     c->due_ns = RDT_FOREVER;
     c->was_ready = true;
+    c->is_silent = false;
     c->last_failure = NULL;
     if (!c->config.quiet)
         fprintf(stderr, "connected to %s\n", c->config.listener->name);
@@ -142,7 +146,14 @@ static void set_ready(struct client *c)
 static void accept_pending(struct client *c, uint64_t now_ns)
 {
     c->due_ns = RDT_FOREVER;
-    while (c->has_pending && !c->peer->failure && c->peer->stream_count < PEER_STREAMS_MAX) {
+    while (c->has_pending && !c->peer->failure) {
+        if (c->peer->stream_count >= PEER_STREAMS_MAX) {
+            if (!c->is_exhausted)
+                log_failure("further TCP connections must wait: %d are open, which is the maximum",
+                            PEER_STREAMS_MAX);
+            c->is_exhausted = true;
+            return;
+        }
         const int fd = sockets_accept(c->listener_fd);
 
         if (fd >= 0) {
@@ -159,13 +170,45 @@ static void accept_pending(struct client *c, uint64_t now_ns)
     }
 }
 
+/* A listener that has restarted at a new address cannot reset the connection, and the outage that
+ * would end it is long.  Its PINGs wake the loop for this check. */
+static void watch_silence(struct client *c, uint64_t now_ns)
+{
+    const struct rdt_conn conn = c->peer->sender.conn;
+    const uint64_t limit_ns = KEEPALIVE_IDLE_PING_NS + c->config.timeout_ns;
+    struct addresses *listener = c->config.listener;
+    const bool was_silent = c->is_silent;
+    struct rdt_addr address;
+
+    c->is_silent = rdt_silence_ns(c->ep, conn, now_ns) > limit_ns;
+    if (!c->is_silent)
+        return;
+    if (!was_silent) {
+        log_failure("%s does not respond; TCP connections wait for it", listener->name);
+        c->lookup_ns = now_ns;
+    }
+    if (now_ns >= c->lookup_ns) {
+        addresses_refresh(listener, c->context->epoll_fd);
+        c->lookup_ns = now_ns + c->config.timeout_ns;
+    } else if (!listener->is_pending && !addresses_contain(listener, &c->dialed) &&
+               rdt_peer(c->ep, conn, &address) == 0 && !addresses_contain(listener, &address)) {
+        peer_fail(c->peer, "its name has a new address");
+    }
+}
+
 uint64_t client_run(struct client *c, uint64_t now_ns)
 {
     if (c->state == CLIENT_DIALING && c->peer->has_greeting)
         set_ready(c);
+    if (c->state == CLIENT_PAUSED && now_ns >= c->due_ns) {
+        if (c->dialed_ns > 0)
+            addresses_refresh(c->config.listener, c->context->epoll_fd);
+        c->state = CLIENT_RESOLVING;
+        c->due_ns = RDT_FOREVER;
+    }
     switch (c->state) {
-    case CLIENT_PAUSED:
-        if (now_ns >= c->due_ns)
+    case CLIENT_RESOLVING:
+        if (!c->config.listener->is_pending)
             dial(c, now_ns);
         break;
     case CLIENT_DIALING:
@@ -174,7 +217,9 @@ uint64_t client_run(struct client *c, uint64_t now_ns)
         break;
     case CLIENT_READY:
         accept_pending(c, now_ns);
+        watch_silence(c, now_ns);
         break;
+    case CLIENT_PAUSED:
     case CLIENT_FAILED:
         break;
     }

@@ -15,14 +15,15 @@
 #include <rdt/uring.h>
 
 struct client_config {
-    const struct addresses *listener;
+    struct addresses *listener;
     uint64_t timeout_ns;
     bool tcp;
     bool quiet;
 };
 
 enum client_state {
-    CLIENT_PAUSED,  /* until due_ns */
+    CLIENT_PAUSED, /* until due_ns */
+    CLIENT_RESOLVING,
     CLIENT_DIALING, /* until the greeting, or due_ns */
     CLIENT_READY,
     CLIENT_FAILED, /* it has never been ready, and has printed why */
@@ -38,16 +39,19 @@ struct client {
     struct peer *peer; /* NULL while paused.  The caller closes it after client_on_closed */
     size_t address_idx;
     uint64_t attempt_ns; /* how long an address gets in this round */
-    uint64_t dialed_ns;  /* when the last attempt began */
+    struct rdt_addr dialed;
+    uint64_t dialed_ns; /* when the last attempt began */
     uint64_t due_ns;
     uint64_t outage_end_ns; /* timeout_ns after the start, or after the last connection ended */
     bool has_answer;        /* the handshake of this attempt is complete */
     bool was_ready;
+    bool is_silent;           /* it has printed that the listener does not respond */
+    uint64_t lookup_ns;       /* the earliest time for the next lookup of a silent listener */
     const char *last_failure; /* it is not printed twice in a row */
 
     int listener_fd;   /* its epoll events point to NULL */
     bool has_pending;  /* the backlog may hold a connection */
-    bool is_exhausted; /* accepting has failed since the backlog was last empty */
+    bool is_exhausted; /* a connection has had to wait since the backlog was last empty */
 };
 
 /* Set the first four fields and zero the others before.  It fills in the port, if that is 0.

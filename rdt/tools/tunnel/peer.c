@@ -30,7 +30,7 @@ void peer_close(struct peer *p)
     free(p);
 }
 
-static void fail(struct peer *p, const char *why)
+void peer_fail(struct peer *p, const char *why)
 {
     p->failure = why;
     rdt_abort(p->sender.ep, p->sender.conn, p->sender.now_ns);
@@ -77,6 +77,7 @@ static int on_frame(struct peer *p, const struct tunnel_frame *frame)
 
     if (frame->stream_id > id_max)
         return RDT_EINVAL;
+    p->keepalive.heard_ns = p->sender.now_ns;
     open_up_to(p, frame->stream_id);
     struct stream **entry = bsearch(&frame->stream_id, p->streams, p->stream_count,
                                     sizeof(struct stream *), compare_id);
@@ -90,9 +91,9 @@ static void on_greeting(struct peer *p, const struct rdt_event *event)
                          memcmp(event->bytes, TUNNEL_GREETING, event->len) == 0;
 
     if (p->context->target)
-        fail(p, "it is not a tunnel; it needs --from");
+        peer_fail(p, "it is not a tunnel; it needs --from");
     else if (!matches)
-        fail(p, "it is not a tunnel of this version; it needs --to");
+        peer_fail(p, "it is not a tunnel of this version; it needs --to");
     else
         p->has_greeting = true;
 }
@@ -114,7 +115,7 @@ void peer_on_message(struct peer *p, const struct rdt_event *event, uint64_t now
         tunnel_frame_decode(&frame, event->bytes, event->len))
         err = on_frame(p, &frame);
     if (err)
-        fail(p, err == RDT_ENOMEM ? "out of memory" : "it broke the tunnel's protocol");
+        peer_fail(p, err == RDT_ENOMEM ? "out of memory" : "it broke the tunnel's protocol");
 }
 
 void peer_add(struct peer *p, int fd)
@@ -166,6 +167,9 @@ void peer_run(struct peer *p, uint64_t now_ns)
     }
     send_bulk(p);
     free_finished(p);
+    if (p->context->target || p->has_greeting)
+        keepalive_update(&p->keepalive, &p->context->keepalive, &p->sender,
+                         p->context->target && p->stream_count > 0);
     if (p->sender.failure)
-        fail(p, p->sender.failure);
+        peer_fail(p, p->sender.failure);
 }

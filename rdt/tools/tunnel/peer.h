@@ -15,6 +15,7 @@ enum {
 
 struct peer {
     struct sender sender;
+    struct keepalive keepalive;
     struct stream_context *context;
     char name[RDT_ADDR_TEXT_MAX]; /* for the listener's messages */
     bool has_greeting;            /* a client has received the listener's */
@@ -31,6 +32,9 @@ struct peer *peer_open(struct stream_context *context, struct rdt_endpoint *ep,
 
 /* Resets all TCP connections.  Call it after RDT_EV_CLOSED. */
 void peer_close(struct peer *p);
+
+/* Aborts the connection.  `why` is a constant text. */
+void peer_fail(struct peer *p, const char *why);
 
 /* A message that breaks the protocol aborts the connection. */
 void peer_on_message(struct peer *p, const struct rdt_event *event, uint64_t now_ns);

@@ -105,6 +105,7 @@ void sender_queue(struct sender *s, enum tunnel_channel channel, const struct tu
     if (!copy)
         return;
     tunnel_frame_encode(frame, copy->bytes);
+    s->queued_ns = s->now_ns;
     copy->unacked_bytes = unacked_bytes;
     if (unacked_bytes)
         *unacked_bytes += copy->len;

@@ -31,6 +31,7 @@ struct sender {
     uint64_t submitted_bytes; /* since the connection began */
     struct rdt_stats stats;   /* at the last sender_update */
     uint64_t now_ns;          /* likewise */
+    uint64_t queued_ns;       /* when the last frame was queued; 0: none was */
     const char *failure;      /* NULL, or why a frame was dropped; the connection must then end */
 };
 

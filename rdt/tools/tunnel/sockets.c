@@ -10,6 +10,18 @@
 
 enum { V4_OFFSET = 12, MILLISECOND_NS = 1000000, BACKLOG = 4096 };
 
+enum {
+    SEGMENT_BYTES = 7400, /* with the kernel's overhead, just below 8 KiB */
+    INTAKE_FIRST_BYTES = 16 << 10,
+    INTAKE_MAX_BYTES = 4 << 20,
+    /* The buffer doubles when the link takes this many of it in one interval. */
+    INTAKE_BUFFERS = 24,
+    INTAKE_INTERVAL_NS = 1000000000,
+    OPTION_BUF_LOCK = 72, /* SO_BUF_LOCK of Linux 5.14, which older headers lack */
+    PROBE_INTERVAL_S = 5,
+    PROBE_COUNT = 127, /* the most that Linux allows: the program may be on a machine that sleeps */
+};
+
 union name {
     struct sockaddr any;
     struct sockaddr_in v4;
@@ -60,6 +72,13 @@ static int open_socket(const union name *name)
     if (!set_reset_on_close(fd, true) || !set_option(fd, IPPROTO_TCP, TCP_NODELAY, 1) ||
         !set_option(fd, SOL_SOCKET, SO_KEEPALIVE, 1))
         return fail(fd);
+    set_option(fd, IPPROTO_TCP, TCP_MAXSEG, SEGMENT_BYTES);
+    /* The first window is small too.  A buffer that stayed locked in the handshake would select a
+     * window scale that allows no growth. */
+    if (set_option(fd, SOL_SOCKET, OPTION_BUF_LOCK, 0)) {
+        set_option(fd, SOL_SOCKET, SO_RCVBUF, INTAKE_FIRST_BYTES);
+        set_option(fd, SOL_SOCKET, OPTION_BUF_LOCK, 0);
+    }
     return fd;
 }
 
@@ -107,6 +126,54 @@ int sockets_connect_error(int fd)
         !set_option(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, 0))
         return errno;
     return error;
+}
+
+static void set_intake(int fd, struct intake *intake, uint32_t buffer_bytes)
+{
+    *intake = (struct intake){.buffer_bytes = buffer_bytes};
+    set_option(fd, SOL_SOCKET, SO_RCVBUF, (int)buffer_bytes);
+    set_option(fd, IPPROTO_TCP, TCP_WINDOW_CLAMP, 2 * (int)buffer_bytes);
+}
+
+static bool is_on_loopback(int fd)
+{
+    union name name = {.v6 = {.sin6_family = AF_UNSPEC}};
+    socklen_t len = sizeof name;
+
+    if (getpeername(fd, &name.any, &len) < 0)
+        return false;
+    if (name.any.sa_family == AF_INET)
+        return ntohl(name.v4.sin_addr.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET;
+    const struct in6_addr *ip = &name.v6.sin6_addr;
+
+    return IN6_IS_ADDR_LOOPBACK(ip) ||
+           (IN6_IS_ADDR_V4MAPPED(ip) && ip->s6_addr[V4_OFFSET] == IN_LOOPBACKNET);
+}
+
+/* A program on a different machine needs a window for its round trip, which the kernel finds. */
+void sockets_limit_intake(int fd, struct intake *intake)
+{
+    if (is_on_loopback(fd))
+        set_intake(fd, intake, INTAKE_FIRST_BYTES);
+}
+
+void sockets_on_read(int fd, struct intake *intake, uint32_t len, uint64_t now_ns)
+{
+    if (now_ns >= intake->interval_end_ns) {
+        intake->interval_bytes = 0;
+        intake->interval_end_ns = now_ns + INTAKE_INTERVAL_NS;
+    }
+    intake->interval_bytes += len;
+    if (intake->buffer_bytes > 0 && intake->buffer_bytes < INTAKE_MAX_BYTES &&
+        intake->interval_bytes >= (uint64_t)INTAKE_BUFFERS * intake->buffer_bytes)
+        set_intake(fd, intake, 2 * intake->buffer_bytes);
+}
+
+void sockets_probe(int fd)
+{
+    set_option(fd, IPPROTO_TCP, TCP_KEEPIDLE, PROBE_INTERVAL_S);
+    set_option(fd, IPPROTO_TCP, TCP_KEEPINTVL, PROBE_INTERVAL_S);
+    set_option(fd, IPPROTO_TCP, TCP_KEEPCNT, PROBE_COUNT);
 }
 
 void sockets_finish(int fd)

@@ -11,13 +11,15 @@
 
 #include <rdt/rdt.h>
 
-enum { ADDRESSES_MAX = 8 };
-
-/* What a name from the command line resolves to. */
-struct addresses {
-    const char *name;
-    struct rdt_addr list[ADDRESSES_MAX];
-    size_t count;
+/*
+ * DESIGN: on loopback, the kernel lets a program write megabytes ahead.  The program then waits for
+ * its answer while a slow link carries them, and times out.  Its send buffer follows the size of
+ * our segments and of our window, so both are small, and the window grows with the link's rate.
+ */
+struct intake {
+    uint32_t buffer_bytes;   /* 0: the kernel decides */
+    uint64_t interval_bytes; /* read in the present interval */
+    uint64_t interval_end_ns;
 };
 
 /* Fills in the port, if that is 0. */
@@ -29,6 +31,14 @@ int sockets_connect(const struct rdt_addr *target, uint64_t timeout_ns);
 
 /* 0 if the socket is connected, or else an errno. */
 int sockets_connect_error(int fd);
+
+/* Call it once the socket is connected. */
+void sockets_limit_intake(int fd, struct intake *intake);
+void sockets_on_read(int fd, struct intake *intake, uint32_t len, uint64_t now_ns);
+
+/* The end of data does not tell whether the program still reads.  After this call, the socket fails
+ * once the program's kernel has forgotten a closed connection, which takes Linux 60 s. */
+void sockets_probe(int fd);
 
 /* Closes the socket, and lets the kernel deliver what was written. */
 void sockets_finish(int fd);

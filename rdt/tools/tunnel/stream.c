@@ -101,14 +101,17 @@ struct stream *stream_open(struct stream_context *context, struct sender *sender
     *s = (struct stream){.id = id,
                          .context = context,
                          .sender = sender,
-                         .state = fd < 0 ? STREAM_CONNECTING : STREAM_OPEN,
+                         .state = fd < 0 ? STREAM_RESOLVING : STREAM_OPEN,
                          .fd = fd,
                          .credit_bytes = TUNNEL_CREDIT_FIRST};
     window_init(&s->window, &context->budget_bytes);
     context->stream_count++;
-    if (fd < 0)
-        connect_to_target(s, 0);
-    else if (watch(s))
+    if (fd < 0) {
+        addresses_refresh(context->target, context->epoll_fd);
+        return s;
+    }
+    sockets_limit_intake(fd, &s->intake);
+    if (watch(s))
         queue_control(s, (struct tunnel_frame){.type = TUNNEL_OPEN});
     else
         reset(s, TUNNEL_REASON_RESET);
@@ -142,6 +145,7 @@ static void finish_connecting(struct stream *s)
 
     if (error == 0) {
         s->state = STREAM_OPEN;
+        sockets_limit_intake(s->fd, &s->intake);
     } else if (error == ECONNRESET || error == EPIPE) { /* the target had accepted it */
         set_broken(s);
     } else {
@@ -268,6 +272,10 @@ static bool has_credit(const struct stream *s)
 /* As in TCP, a reset waits for no reader: it discards what the socket or the credit cannot take. */
 void stream_deliver(struct stream *s)
 {
+    if (s->state == STREAM_RESOLVING && !s->context->target->is_pending) {
+        s->state = STREAM_CONNECTING;
+        connect_to_target(s, 0);
+    }
     if (s->state == STREAM_OPEN && !s->has_written_end)
         write_received(s);
     finish_if_ended(s);
@@ -307,12 +315,14 @@ bool stream_send(struct stream *s, enum tunnel_channel channel)
 
     if (len > 0) {
         send_data(s, channel, data, (uint32_t)len);
+        sockets_on_read(s->fd, &s->intake, (uint32_t)len, s->sender->now_ns);
     } else if (s->state == STREAM_BROKEN || (len < 0 && errno != EAGAIN)) {
         reset(s,
               TUNNEL_REASON_RESET); /* a socket that has reported its error then reads as ended */
     } else if (len == 0) {
         queue_control(s, (struct tunnel_frame){.type = TUNNEL_END, .value = s->tx_seq});
         s->has_sent_end = true;
+        sockets_probe(s->fd);
         finish_if_ended(s);
     } else {
         s->is_readable = false;

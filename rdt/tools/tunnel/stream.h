@@ -10,6 +10,8 @@
  * channel at any time: the first bytes after a pause are interactive, and overtake bulk data.
  */
 
+#include "addresses.h"
+#include "keepalive.h"
 #include "reorder.h"
 #include "sender.h"
 #include "sockets.h"
@@ -17,14 +19,16 @@
 
 /* What all streams of the process share. */
 struct stream_context {
-    int epoll_fd;                   /* its events are edge-triggered, and point to a stream */
-    const struct addresses *target; /* NULL on the side that accepts TCP connections */
-    uint64_t connect_ns;            /* the timeout for each address of the target */
-    uint64_t budget_bytes;          /* see window.h */
+    int epoll_fd;             /* its events are edge-triggered, and point to a stream */
+    struct addresses *target; /* NULL on the side that accepts TCP connections */
+    uint64_t connect_ns;      /* the timeout for each address of the target */
+    uint64_t budget_bytes;    /* see window.h */
     size_t stream_count;
+    struct keepalive_config keepalive;
 };
 
 enum stream_state {
+    STREAM_RESOLVING,
     STREAM_CONNECTING,
     STREAM_OPEN,
     STREAM_BROKEN, /* the socket has failed, but may still hold data that came before that */
@@ -52,6 +56,7 @@ struct stream {
     uint32_t credit_bytes;
     uint32_t interactive_bytes; /* so many more may overtake bulk data */
     uint64_t unacked_bytes;
+    struct intake intake;
 
     /* From the peer to the socket. */
     bool is_writable;
@@ -78,7 +83,8 @@ void stream_on_epoll(struct stream *s, uint32_t events);
 /* RDT_EINVAL: the frame breaks the protocol.  RDT_ENOMEM. */
 int stream_on_frame(struct stream *s, const struct tunnel_frame *frame);
 
-/* Writes what has arrived to the socket, grants credit, and closes the socket at the end. */
+/* Connects once the target's addresses are known, writes what has arrived to the socket, grants
+ * credit, and closes the socket at the end. */
 void stream_deliver(struct stream *s);
 
 /* Sends one frame from the socket on this channel.  false: it has none for that channel now. */

@@ -24,14 +24,12 @@ enum {
     LINGER_NS = 500000000, /* to repeat a lost CLOSE */
 };
 
-static const uint64_t outage_ns = 60000000000;
 static const int stop_signals[] = {SIGINT, SIGTERM, SIGHUP};
 
 struct tunnel {
     struct tunnel_config config;
     struct addresses listener;
     struct addresses tcp_side;
-    char on_loopback[NAME_LEN_MAX]; /* the name of tcp_side, if the user gave only a port */
     struct rdt_uring *driver;
     struct rdt_endpoint *ep;
     struct stream_context context;
@@ -66,27 +64,18 @@ static void handle_signals(void (*handler)(int))
 
 /* ---------- opening ---------- */
 
-static int resolve(struct addresses *out, const char *text, char *why, size_t why_cap)
-{
-    const int count = rdt_resolve(out->list, ADDRESSES_MAX, text, why, why_cap);
-
-    out->count = count < 0 ? 0 : (size_t)count;
-    return count < 0 ? count : 0;
-}
-
 static int resolve_all(struct tunnel *t, char *why, size_t why_cap)
 {
     const char *text = t->config.tcp_address;
     const char *port = text + (text[0] == ':');
     const bool has_host = port[strspn(port, "0123456789")] != '\0';
+    char on_loopback[ADDRESSES_NAME_MAX];
 
-    t->listener.name = t->config.address;
-    snprintf(t->on_loopback, sizeof t->on_loopback, "127.0.0.1:%s", port);
-    t->tcp_side.name = has_host ? text : t->on_loopback;
-    int err = resolve(&t->tcp_side, t->tcp_side.name, why, why_cap);
+    snprintf(on_loopback, sizeof on_loopback, "127.0.0.1:%s", port);
+    int err = addresses_open(&t->tcp_side, has_host ? text : on_loopback, why, why_cap);
 
     if (!err)
-        err = resolve(&t->listener, t->config.address, why, why_cap);
+        err = addresses_open(&t->listener, t->config.address, why, why_cap);
     if (err)
         return err;
     const struct addresses *remote = t->config.listen ? &t->tcp_side : &t->listener;
@@ -158,7 +147,7 @@ static int open_endpoint(struct tunnel *t, char *why, size_t why_cap)
     config.listen = t->config.listen;
     config.connections_max = t->config.listen ? CLIENTS_MAX : DIAL_CONNECTIONS;
     config.send_fifo = true;
-    config.outage_ns = outage_ns;
+    config.outage_ns = KEEPALIVE_OUTAGE_NS;
     if (!t->config.listen)
         config.handshake_ns = RDT_FOREVER; /* the client has its own timer */
     config.receive_buffer_bytes = rdt_uring_receive_buffer(t->driver);
@@ -186,10 +175,12 @@ static void raise_descriptor_limit(void)
 
 static int open_tcp_side(struct tunnel *t, char *why, size_t why_cap)
 {
-    t->context = (struct stream_context){.epoll_fd = epoll_create1(EPOLL_CLOEXEC),
-                                         .target = t->config.listen ? &t->tcp_side : NULL,
-                                         .connect_ns = t->config.connect_ns,
-                                         .budget_bytes = WINDOW_BUDGET_BYTES};
+    t->context = (struct stream_context){
+        .epoll_fd = epoll_create1(EPOLL_CLOEXEC),
+        .target = t->config.listen ? &t->tcp_side : NULL,
+        .connect_ns = t->config.connect_ns,
+        .budget_bytes = WINDOW_BUDGET_BYTES,
+        .keepalive = {.has_timeout = t->config.dead_ns > 0, .stays_busy = t->config.tcp}};
     if (t->context.epoll_fd < 0 || rdt_uring_watch(t->driver, t->context.epoll_fd)) {
         snprintf(why, why_cap, "cannot watch TCP sockets: %s", strerror(errno));
         return RDT_ESYS;
@@ -375,6 +366,8 @@ void tunnel_close(struct tunnel *t)
     if (t->context.epoll_fd >= 0)
         notify_peers(t);
     handle_signals(SIG_DFL);
+    addresses_close(&t->listener);
+    addresses_close(&t->tcp_side);
     if (t->ep)
         rdt_free(t->ep);
     rdt_uring_free(t->driver);
@@ -397,6 +390,8 @@ uint16_t tunnel_target_port(const struct tunnel *t)
 /* Returns the latest time for the next call. */
 static uint64_t run_peers(struct tunnel *t, uint64_t now_ns)
 {
+    addresses_poll(&t->listener);
+    addresses_poll(&t->tcp_side);
     for (size_t i = 0; i < CLIENTS_MAX; i++) {
         if (t->peers[i])
             peer_run(t->peers[i], now_ns);
