@@ -11,8 +11,8 @@ rdt-cat - copy data or carry TCP connections over reliable UDP
 ```
 rdt-cat [OPTION]... HOST:PORT
 rdt-cat [OPTION]... --listen [HOST]:PORT
-rdt-cat [OPTION]... --listen [HOST]:PORT --to [HOST:]PORT
-rdt-cat [OPTION]... HOST:PORT --from [HOST:]PORT
+rdt-cat [OPTION]... --listen [HOST]:PORT --to [NAME=][HOST:]PORT
+rdt-cat [OPTION]... HOST:PORT --from [NAME=][HOST:]PORT
 rdt-cat --keygen FILE
 ```
 
@@ -32,10 +32,11 @@ direction. On the master of a terminal in canonical mode, it types Ctrl-D.
 
 # TUNNEL
 
-With *--to* on the listener and *--from* on the other side, every TCP connection
-to the port of *--from* reaches the target of *--to*. Standard input and output
-are not used. The listener serves up to 64 clients, and connects only to its own
-target. Both sides run until SIGINT, SIGTERM or SIGHUP.
+Every TCP connection to the port of a *--from* reaches the target of the other
+side's *--to* with the same name. Either side may give each option up to 32
+times. A side connects only to its own targets, and opens only its own ports.
+The listener serves up to 64 clients. If several offer a service, it uses the
+newest. Both sides run until SIGINT, SIGTERM or SIGHUP.
 
 Half-closes and resets are passed on, and a connection that is not read delays
 no other. Connections outlast an outage that is shorter than the timeout. After
@@ -54,7 +55,7 @@ a key file would. Without any of them:
   which other users cannot see. If the listener has several addresses, you may
   have to replace the one in the command.
 - A tunnel's listener also saves that key, unless its port is 0, and uses it again
-  with the same host name, address and target. It prints the file's name, which is
+  with the same host name, address and services. It prints the file's name, which is
   in _$XDG_STATE_HOME/rdt-cat_ or _~/.local/state/rdt-cat_. To revoke the key, stop
   the listener and delete that file.
 - Connecting is refused.
@@ -71,13 +72,17 @@ holds the command for as long as the listener runs.
 	Print the bound address and accept one connection, or a tunnel's clients. Port 0
 	picks a free port.
 
-*--to* [_HOST_:]_PORT_
-	With *--listen*, connect each TCP connection of the tunnel to this target. The
-	default host is 127.0.0.1.
+*--to* [_NAME_=][_HOST_:]_PORT_
+	Offer this TCP target to the other side. The default host is 127.0.0.1. A
+	name has up to 32 letters, digits, hyphens and underscores.
 
-*--from* [_HOST_:]_PORT_
-	Accept TCP connections for the tunnel here. The default host is 127.0.0.1,
-	which every user of this machine can reach.
+*--from* [_NAME_=][_HOST_:]_PORT_
+	Accept TCP connections for the other side's target of that name. The default
+	host is 127.0.0.1, which every user of this machine can reach.
+
+*--from* [_NAME_=]-
+	Carry one connection on standard input and output, as for the ProxyCommand of
+	*ssh*(1), and exit when it ends. It must be the only service of a client.
 
 *-k*, *--key-file* _FILE_
 	Encrypt with this key, which the peer needs too; see *rdt_key_read*(3). A
@@ -122,7 +127,7 @@ holds the command for as long as the listener runs.
 
 0 if all data was written on both sides, 1 if the transfer is incomplete, 2 for
 a usage error, and 3 if no connection was made. A tunnel exits with 0 after a
-signal.
+signal, unless it uses standard input and output.
 
 # PROTOCOL
 

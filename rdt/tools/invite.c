@@ -61,7 +61,7 @@ static void name_this_machine(char host[HOST_MAX])
 static int write_command(int fd, const struct invitation *invitation)
 {
     const struct rdt_addr *local = &invitation->local;
-    char from[sizeof " --from 65535"] = "";
+    const char *services = invitation->services ? invitation->services : "";
     char digits[2 * RDT_KEY_BYTES + 1], host[HOST_MAX] = "", address[HOST_MAX + sizeof ":65535"];
 
     for (size_t i = 0; i < RDT_KEY_BYTES; i++)
@@ -71,11 +71,9 @@ static int write_command(int fd, const struct invitation *invitation)
         name_this_machine(host);
         snprintf(address, sizeof address, "%s:%u", host, local->port);
     }
-    if (invitation->from_port > 0)
-        snprintf(from, sizeof from, " --from %u", invitation->from_port);
     const char *quote = address[0] == '[' ? "'" : ""; /* a shell would expand the brackets */
     const int len = dprintf(fd, INVITE_VARIABLE "=%s rdt-cat %s%s%s%s%s\n", digits,
-                            invitation->tcp ? "--tcp " : "", quote, address, quote, from);
+                            invitation->tcp ? "--tcp " : "", quote, address, quote, services);
 
     return len < 0 ? RDT_ESYS : 0;
 }

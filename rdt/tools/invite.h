@@ -15,7 +15,7 @@ struct invitation {
     const uint8_t *key; /* RDT_KEY_BYTES */
     struct rdt_addr local;
     bool tcp;
-    uint16_t from_port; /* 0: the listener is no tunnel */
+    const char *services; /* NULL, or the options of a tunnel, each after a space */
 };
 
 /* Prints the command to standard error.  If other users might read that, it prints the name of a

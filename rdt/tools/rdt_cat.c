@@ -24,14 +24,15 @@ enum {
     REJECTIONS_POLL_NS = 250000000,
     FIRST_FREE_PORT = 1024,
     PRIVILEGED_PORT_OFFSET = 8000, /* 22 becomes 8022 */
+    SERVICES_TEXT_MAX = 2 * SERVICES_MAX * (SERVICE_NAME_MAX + 16),
     NOTE_MAX = PATH_MAX + 100,
 };
 
 static const char usage[] =
     "Usage: rdt-cat [OPTION]... HOST:PORT\n"
     "       rdt-cat [OPTION]... --listen [HOST]:PORT\n"
-    "       rdt-cat [OPTION]... --listen [HOST]:PORT --to [HOST:]PORT\n"
-    "       rdt-cat [OPTION]... HOST:PORT --from [HOST:]PORT\n"
+    "       rdt-cat [OPTION]... --listen [HOST]:PORT --to [NAME=][HOST:]PORT\n"
+    "       rdt-cat [OPTION]... HOST:PORT --from [NAME=][HOST:]PORT\n"
     "       rdt-cat --keygen FILE\n"
     "Copies standard input to the peer, and the peer's data to standard output.\n"
     "With --to and --from, it is a tunnel for TCP connections instead.\n"
@@ -40,10 +41,13 @@ static const char usage[] =
     "\n"
     "Options:\n"
     "  -l, --listen           wait for the other side; port 0 picks a free port\n"
-    "      --to [HOST:]PORT   with --listen, connect the tunnel to this TCP target\n"
-    "      --from [HOST:]PORT\n"
-    "                         accept TCP connections for the tunnel; the default\n"
-    "                         host of both options is 127.0.0.1\n"
+    "      --to [NAME=][HOST:]PORT\n"
+    "                         offer this TCP target to the other side\n"
+    "      --from [NAME=][HOST:]PORT\n"
+    "                         accept TCP connections for the other side's --to\n"
+    "                         of that name; either side may repeat both options,\n"
+    "                         and their default host is 127.0.0.1\n"
+    "      --from [NAME=]-    carry one connection on standard input and output\n"
     "  -k, --key-file FILE    use this key; the peer needs the same file\n"
     "      --keygen FILE      write a new key file and exit\n"
     "      --plain            send clear text, without a key; both sides need it\n"
@@ -64,8 +68,8 @@ struct options {
     const char *address;
     const char *impair;
     const char *key_file;
-    const char *to;
-    const char *from;
+    struct services to;
+    struct services from;
     uint64_t rate_limit_bits_per_s;
     uint64_t timeout_ns;
     bool has_timeout;
@@ -95,6 +99,16 @@ static uint64_t parse_rate(const char *text)
     if (rdt_rate_parse(&bits_per_s, text, why, sizeof why) == 0)
         return bits_per_s;
     fprintf(stderr, "rdt-cat: --rate-limit: %s\n", why);
+    exit(EXIT_USAGE);
+}
+
+static void add_service(struct services *services, const char *option, const char *text)
+{
+    const char *problem = services_add(services, text);
+
+    if (!problem)
+        return;
+    fprintf(stderr, "rdt-cat: %s %s: %s\n", option, text, problem);
     exit(EXIT_USAGE);
 }
 
@@ -157,10 +171,10 @@ static struct options parse(int argc, char **argv)
             o.key_file = optarg;
             break;
         case 'T':
-            o.to = optarg;
+            add_service(&o.to, "--to", optarg);
             break;
         case 'F':
-            o.from = optarg;
+            add_service(&o.from, "--from", optarg);
             break;
         case 'r':
             o.rate_limit_bits_per_s = parse_rate(optarg);
@@ -185,16 +199,14 @@ static struct options parse(int argc, char **argv)
 
 static bool is_tunnel(const struct options *o)
 {
-    return o->to || o->from;
+    return o->to.named.count > 0 || o->from.named.count > 0;
 }
 
 /* NULL: there is none. */
 static const char *find_conflict(const struct options *o)
 {
-    if (o->to && !o->listen)
-        return "--to needs --listen; the side that connects takes --from";
-    if (o->from && o->listen)
-        return "--from cannot be combined with --listen; the listener takes --to";
+    if (services_use_stdio(&o->from) && (o->listen || o->to.named.count + o->from.named.count > 1))
+        return "--from - cannot be combined with --listen, --to or a further --from";
     if (is_tunnel(o) && o->plain)
         return "a tunnel always needs a key, so it cannot be combined with --plain";
     return NULL;
@@ -333,14 +345,56 @@ static int report_setup_failure(int err, const char *why)
     return err == RDT_EINVAL ? EXIT_USAGE : EXIT_NO_CONNECTION;
 }
 
+static void append(char text[SERVICES_TEXT_MAX], const char *separator, const char *word)
+{
+    const size_t len = strlen(text);
+
+    snprintf(text + len, SERVICES_TEXT_MAX - len, "%s%s", separator, word);
+}
+
+/* The options of the other side.  Only its user knows which of its ports to offer. */
+static void suggest_services(const struct options *o, const struct tunnel *tunnel,
+                             char text[SERVICES_TEXT_MAX])
+{
+    char port[sizeof "65535"];
+
+    for (size_t i = 0; i < o->to.named.count; i++) {
+        snprintf(port, sizeof port, "%u", suggest_port(tunnel_target(tunnel, i).port));
+        append(text, " --from ", o->to.named.names[i]);
+        append(text, o->to.named.names[i][0] ? "=" : "", port);
+    }
+    for (size_t i = 0; i < o->from.named.count; i++) {
+        append(text, " --to ", o->from.named.names[i]);
+        append(text, o->from.named.names[i][0] ? "=" : "", "PORT");
+    }
+}
+
+static void print_entrances(const struct options *o, const struct tunnel *tunnel)
+{
+    char text[RDT_ADDR_TEXT_MAX];
+
+    for (size_t i = 0; i < o->from.named.count; i++) {
+        const struct rdt_addr local = tunnel_entrance(tunnel, i);
+        const char *name = o->from.named.names[i];
+
+        rdt_addr_format(&local, text);
+        fprintf(stderr, "listening on %s%s%s\n", text, name[0] ? " for " : "", name);
+    }
+}
+
 /* Replaces a new key by the one that this command used before, and writes a line for the user. */
 static void keep_key(const struct options *o, uint8_t key[RDT_KEY_BYTES], char note[NOTE_MAX])
 {
     char path[PATH_MAX], why[400] = "port 0 changes with each start";
     const char *colon = strrchr(o->address, ':');
     const bool has_fixed_port = colon && strtoul(colon + 1, NULL, 10) > 0;
+    char services[SERVICES_TEXT_MAX] = ""; /* a text that is cut is too long for a file name */
 
-    if (has_fixed_port && saved_key_find(path, o->address, o->to, why, sizeof why) == 0) {
+    for (size_t i = 0; i < o->to.named.count; i++)
+        append(services, i > 0 ? "," : "", o->to.texts[i]);
+    for (size_t i = 0; i < o->from.named.count; i++)
+        append(services, ",from,", o->from.texts[i]);
+    if (has_fixed_port && saved_key_find(path, o->address, services, why, sizeof why) == 0) {
         read_key(path, key);
         snprintf(note, NOTE_MAX, "a restart keeps this key, until you delete %s", path);
         return;
@@ -352,16 +406,18 @@ static void keep_key(const struct options *o, uint8_t key[RDT_KEY_BYTES], char n
 /* Wipes the key, and returns the exit status. */
 static int run_tunnel(const struct options *o, uint8_t key[RDT_KEY_BYTES], enum key_source source)
 {
-    char why[400] = "", note[NOTE_MAX];
+    char why[400] = "", note[NOTE_MAX], services[SERVICES_TEXT_MAX] = "";
+    const bool quiet = o->quiet || services_use_stdio(&o->from);
 
     if (source == KEY_NEW)
         keep_key(o, key, note);
     const struct rdt_config endpoint = endpoint_config(o, key);
     const struct tunnel_config config = {.address = o->address,
-                                         .tcp_address = o->listen ? o->to : o->from,
+                                         .to = &o->to,
+                                         .from = &o->from,
                                          .listen = o->listen,
                                          .tcp = o->tcp,
-                                         .quiet = o->quiet,
+                                         .quiet = quiet,
                                          .impair = o->impair,
                                          .endpoint = &endpoint,
                                          .connect_ns = o->timeout_ns,
@@ -371,11 +427,15 @@ static int run_tunnel(const struct options *o, uint8_t key[RDT_KEY_BYTES], enum 
 
     if (err)
         return report_setup_failure(err, why);
-    struct invitation invitation = {.key = key, .local = tunnel_local(tunnel), .tcp = o->tcp};
+    struct invitation invitation = {
+        .key = key, .local = tunnel_local(tunnel), .tcp = o->tcp, .services = services};
 
-    print_listening(o, &invitation.local);
+    if (o->listen)
+        print_listening(o, &invitation.local);
+    if (!quiet)
+        print_entrances(o, tunnel);
     if (source == KEY_NEW) {
-        invitation.from_port = suggest_port(tunnel_target_port(tunnel));
+        suggest_services(o, tunnel, services);
         err = show_key(&invitation, why, sizeof why);
     }
     rdt_wipe(key, RDT_KEY_BYTES);

@@ -703,6 +703,9 @@ def tunnel():
     put("tunnel", {"stream": message(1, 0) + b"".join(message(2, seq, b"data") for seq in (2, 0, 3, 1)) + message(3, 4),
                    "control": message(5, 65536) + message(4, 0, b"\1"), "twice": 2 * message(2, 1, b"x"),
                    "malformed": message(2, 0) + message(4, 0, b"\4") + message(6, 0) + message(5, 0) + message(1, 0)[:9]})
+    title = b"rdt-cat tunnel 2\n"
+    put("tunnel_greeting", {"first": b"rdt-cat tunnel 1\n", "named": title + b"ssh\n\ndb-2\n", "cut": title + b"ssh",
+                            "many": title + 33 * b"a\n", "long": title + 33 * b"a" + b"\n"})
 
 
 def sharing():

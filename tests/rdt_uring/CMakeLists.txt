@@ -113,7 +113,7 @@ gradwire_script_test(NAME rdt_t49_clocks LABELS netns
 gradwire_script_test(NAME rdt_blocking_programs LABELS e2e musl TIMEOUT 180
   COMMAND ${here}/blocking_programs.py ${PROJECT_BINARY_DIR})
 
-set(tunnel_sources addresses frame keepalive log peer reorder sender sockets stream window)
+set(tunnel_sources addresses frame greeting keepalive log peer reorder sender sockets stream window)
 list(TRANSFORM tunnel_sources REPLACE "(.+)" "${PROJECT_SOURCE_DIR}/rdt/tools/tunnel/\\1.c")
 gradwire_test(NAME test_uring_tunnel SOURCES test_tunnel.c ${tunnel_sources} LIBS rdt::rdt)
 target_compile_definitions(test_uring_tunnel PRIVATE _GNU_SOURCE)

@@ -28,6 +28,18 @@ START_TEST(frame__has_the_documented_bytes)
 }
 END_TEST
 
+START_TEST(greeting__has_the_documented_bytes)
+{
+    const struct greeting greetings[] = {{.is_version_1 = true, .count = 1},
+                                         {.count = 2, .names = {"ssh", ""}}};
+    const char *golden[] = {"rdt-cat tunnel 1\n", "rdt-cat tunnel 2\nssh\n\n"};
+    uint8_t bytes[GREETING_MAX];
+
+    ck_assert_uint_eq(greeting_encode(&greetings[_i], bytes), strlen(golden[_i]));
+    ck_assert_mem_eq(bytes, golden[_i], strlen(golden[_i]));
+}
+END_TEST
+
 static int insert(struct reorder *r, uint32_t seq)
 {
     const struct tunnel_frame frame = {
@@ -114,7 +126,8 @@ static void set_up(void)
     ck_assert_int_eq(rdt_connect(ep, &nowhere, 0, &conn), 0);
     ck_assert_int_eq(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, ends), 0);
     peer = peer_open(&context, ep, conn, 0);
-    peer_add(peer, ends[0]);
+    peer->greeting.count = 1;
+    ck_assert(peer_add(peer, "", ends[0]));
     stream_on_epoll(peer->streams[0], EPOLLOUT);
     program_fd = ends[1];
 }
@@ -155,6 +168,9 @@ static const struct {
 } violations[] = {
     {{.type = TUNNEL_OPEN, .stream_id = 1}, 1},
     {{.type = TUNNEL_END, .stream_id = 2}, 1},
+    {{.type = TUNNEL_OPEN, .stream_id = TUNNEL_ID_FROM_LISTENER | 1}, 1}, /* it has no --to */
+    {{.type = TUNNEL_END, .stream_id = UINT64_C(1) << TUNNEL_ID_COUNT_BITS | 1}, 1},
+    {{.type = TUNNEL_END, .stream_id = (uint64_t)SERVICES_MAX << TUNNEL_ID_COUNT_BITS | 1}, 1},
     {{.type = TUNNEL_END, .stream_id = 1, .value = 1}, 2},
     {{.type = TUNNEL_DATA, .stream_id = 1}, 1},
     {{.type = TUNNEL_CREDIT, .stream_id = 1, .value = TUNNEL_CREDIT_MAX / 2}, 2},
@@ -187,6 +203,31 @@ START_TEST(stream__an_ending_waits_for_the_data_that_it_has_overtaken)
 }
 END_TEST
 
+START_TEST(stream__complete_data_is_written_after_its_connection_has_ended)
+{
+    struct sender sender = {.failure = "it sends nothing"};
+    struct tunnel_frame frame = {.type = TUNNEL_DATA, .data = zeros, .data_len = 3};
+    char bytes[8];
+    int ends[2];
+
+    ck_assert_int_eq(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, ends), 0);
+    struct stream *s = stream_open(&context, &sender, 2, ends[0], NULL);
+
+    s->has_sent_end = true;
+    ck_assert_int_eq(stream_on_frame(s, &frame), 0);
+    frame = (struct tunnel_frame){.type = TUNNEL_END, .value = 1};
+    ck_assert_int_eq(stream_on_frame(s, &frame), 0);
+    stream_abandon(s);
+    stream_run_orphans(&context);
+    ck_assert_ptr_eq(context.orphans, s);
+    stream_on_epoll(s, EPOLLOUT);
+    stream_run_orphans(&context);
+    ck_assert_ptr_null(context.orphans);
+    ck_assert_int_eq(read(ends[1], bytes, sizeof bytes), 3);
+    close(ends[1]);
+}
+END_TEST
+
 START_TEST(stream__only_the_start_of_a_burst_is_interactive)
 {
     const struct sender_channel *channels = peer->sender.channels;
@@ -209,6 +250,7 @@ int main(void)
     SRunner *runner = srunner_create(suite);
 
     tcase_add_test(parts, frame__has_the_documented_bytes);
+    tcase_add_loop_test(parts, greeting__has_the_documented_bytes, 0, 2);
     tcase_add_test(parts, reorder__sorts_frames_across_the_wrap_and_refuses_copies);
     tcase_add_test(parts, window__follows_the_rate_of_the_reader);
     tcase_add_test(parts, window__stalled_streams_share_a_budget_and_stop_no_other);
@@ -216,6 +258,7 @@ int main(void)
     tcase_add_loop_test(peers, peer__a_frame_that_breaks_the_protocol_ends_the_connection, 0,
                         sizeof violations / sizeof violations[0]);
     tcase_add_loop_test(peers, stream__an_ending_waits_for_the_data_that_it_has_overtaken, 0, 2);
+    tcase_add_test(peers, stream__complete_data_is_written_after_its_connection_has_ended);
     tcase_add_test(peers, stream__only_the_start_of_a_burst_is_interactive);
     suite_add_tcase(suite, parts);
     suite_add_tcase(suite, peers);

@@ -17,6 +17,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import types
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
@@ -65,14 +66,14 @@ class Case(unittest.TestCase):
         self.target_port = self.target.getsockname()[1]
         self.state = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
 
-    def start(self, *words, key=KEY, wrapper=(), stderr=subprocess.PIPE):
+    def start(self, *words, key=KEY, wrapper=(), stderr=subprocess.PIPE, stdio=subprocess.DEVNULL):
         environment = {name: value for name, value in os.environ.items() if name != "RDT_KEY"}
         environment["XDG_STATE_HOME"] = str(self.state)
         process = subprocess.Popen(
             [*wrapper, CAT, *map(str, words)],
             env=environment | ({"RDT_KEY": key} if key else {}),
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.DEVNULL,
+            stdin=stdio,
+            stdout=stdio,
             stderr=stderr,
             text=True,
             preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),
@@ -214,6 +215,39 @@ class Quick(Case):
             for end in ends:
                 self.assert_reset(end)
 
+    def test_named_services_go_both_ways(self):
+        targets = {name: self.enterContext(socket.create_server(("127.0.0.1", 0))) for name in ("db", "ssh", "web")}
+        db, ssh, web = (f"{name}={target.getsockname()[1]}" for name, target in targets.items())
+        listener = self.serve("-l", "127.0.0.1:0", "--to", db, "--to", ssh, "--from", "web=0", *LOSSY)
+        ports = {"web": self.wait_for(listener, r":(\d+) for web")[1]}
+        self.assert_refused(types.SimpleNamespace(port=int(ports["web"])))
+        self.wait_for(listener, "no connected peer offers")
+        words = "--from", "ssh=0", "--from", "db=0", "--from", "other=0", "--to", web
+        client = self.start(f"127.0.0.1:{listener.port}", *words)
+        ports |= {name: self.wait_for(client, rf":(\d+) for {name}")[1] for name in ("ssh", "db", "other")}
+        entrances = {name: types.SimpleNamespace(port=int(port)) for name, port in ports.items()}
+        self.assert_refused(entrances["other"])
+        self.wait_for(client, "no --to named other")
+        source, jobs = random.Random(5), []
+        for name in "ssh", "db", "ssh", "db", "web", "web", "db":
+            ends = self.dial(entrances[name]), self.enterContext(targets[name].accept()[0])
+            jobs.append((*ends, source.randbytes(40_000), source.randbytes(40_000)))
+        for done in [self.threads.submit(self.exchange, *job) for job in jobs]:
+            done.result()
+
+    def test_standard_input_and_output_carry_one_connection(self):
+        address = f"127.0.0.1:{self.listener().port}"
+        data = random.Random(6).randbytes(400_000)
+        near, standard = map(self.enterContext, socket.socketpair())
+        standard.setblocking(False)
+        client = self.start(address, "--from", "-", stdio=standard)
+        self.exchange(near, self.accept(), data, data[::-1])
+        self.assertEqual((client.stderr.read(), client.wait()), ("", 0))
+        client = self.start(address, "--from", "-")
+        reset(self.accept())
+        self.ends(client, 1, "was reset")
+        self.ends(self.start(address, "--from", "ssh=-"), 3, "no --to named ssh")
+
     def test_errors(self):
         listener = self.listener()
         address = f"127.0.0.1:{listener.port}"
@@ -222,8 +256,9 @@ class Quick(Case):
             ((address, "--from", 0), "2" * 64, 3, "different keys"),
             ((address, "--from", 0, "--plain"), KEY, 2, "always needs a key"),
             (("-l", "127.0.0.1:0", "--to", self.target_port, "--plain"), KEY, 2, "always needs a key"),
-            ((address, "--to", self.target_port), KEY, 2, "needs --listen"),
-            (("-l", "127.0.0.1:0", "--from", 0), KEY, 2, "cannot be combined"),
+            ((address, "--from", 0, "--from", 0), KEY, 2, "its own name"),
+            ((address, "--to", "a b=1"), KEY, 2, "letters"),
+            (("-l", "127.0.0.1:0", "--from", "-"), KEY, 2, "cannot be combined"),
             (("-l", "127.0.0.1:0", "--to", 0), KEY, 2, "1 to 65535"),
             ((address, "--from", 65536), KEY, 2, "invalid address"),
             ((address, "--from", self.target_port), KEY, 3, "in use"),
@@ -407,6 +442,19 @@ class Long(Case):
                         ahead += writer.send(bytes(8192))
                 self.assertLess(ahead, 500_000)
                 ahead -= len(reader.recv(1 << 20))
+
+    def test_a_slow_target_gets_all_after_the_client_has_exited(self):
+        self.target.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        data = random.Random(7).randbytes(240_000)
+        near, standard = map(self.enterContext, socket.socketpair())
+        listener = self.listener()
+        client = self.start(f"127.0.0.1:{listener.port}", "--from", "-", stdio=standard)
+        far = self.accept()
+        far.shutdown(socket.SHUT_WR)
+        send_all(near, data)
+        self.ends(client, 0)
+        self.wait_for(listener, "disconnected")
+        self.assertTrue(read_all(far) == data)
 
     def with_names(self, address):
         """Returns the file that holds the address of every name, and a wrapper that uses it."""

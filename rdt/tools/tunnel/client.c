@@ -3,17 +3,12 @@
 
 #include "log.h"
 
-#include <errno.h>
 #include <rdt/tcp.h>
 #include <stdio.h>
-#include <string.h>
-#include <sys/epoll.h>
-#include <unistd.h>
 
 enum {
     FIRST_ATTEMPT_NS = 250000000, /* for one of several addresses: RFC 8305, section 5 */
     REDIAL_NS = 1000000000,       /* between attempts that the listener ends */
-    ACCEPT_RETRY_NS = 100000000,  /* while descriptors are short */
 };
 
 static void begin_outage(struct client *c, uint64_t now_ns)
@@ -22,37 +17,15 @@ static void begin_outage(struct client *c, uint64_t now_ns)
     c->outage_end_ns = now_ns + c->config.timeout_ns;
 }
 
-int client_open(struct client *c, struct rdt_addr *from, uint64_t now_ns)
+void client_init(struct client *c, uint64_t now_ns)
 {
-    struct epoll_event event = {.events = EPOLLIN | EPOLLET, .data.ptr = NULL};
-
     begin_outage(c, now_ns);
-    c->listener_fd = sockets_listen(from);
-    if (c->listener_fd < 0)
-        return RDT_ESYS;
-    if (epoll_ctl(c->context->epoll_fd, EPOLL_CTL_ADD, c->listener_fd, &event) == 0)
-        return 0;
-    client_close(c);
-    return RDT_ESYS;
-}
-
-void client_close(struct client *c)
-{
-    close(c->listener_fd);
 }
 
 void client_on_connected(struct client *c, uint64_t now_ns)
 {
     c->has_answer = true;
     c->due_ns = now_ns + c->config.timeout_ns;
-}
-
-static void reset_pending(struct client *c)
-{
-    int fd;
-
-    while ((fd = sockets_accept(c->listener_fd)) >= 0)
-        close(fd);
 }
 
 static void choose_next_address(struct client *c)
@@ -80,8 +53,7 @@ static void on_attempt_failed(struct client *c, const char *why, bool was_silent
     if (why != c->last_failure)
         log_failure("cannot connect to %s: %s; still trying", c->config.listener->name, why);
     c->last_failure = why;
-    if (is_overdue)
-        reset_pending(c);
+    c->is_overdue = is_overdue;
 }
 
 void client_on_closed(struct client *c, enum rdt_closed reason, const char *why, uint64_t now_ns)
@@ -142,34 +114,6 @@ static void set_ready(struct client *c)
         fprintf(stderr, "connected to %s\n", c->config.listener->name);
 }
 
-/* Connections beyond a limit stay in the backlog until a stream ends. */
-static void accept_pending(struct client *c, uint64_t now_ns)
-{
-    c->due_ns = RDT_FOREVER;
-    while (c->has_pending && !c->peer->failure) {
-        if (c->peer->stream_count >= PEER_STREAMS_MAX) {
-            if (!c->is_exhausted)
-                log_failure("further TCP connections must wait: %d are open, which is the maximum",
-                            PEER_STREAMS_MAX);
-            c->is_exhausted = true;
-            return;
-        }
-        const int fd = sockets_accept(c->listener_fd);
-
-        if (fd >= 0) {
-            peer_add(c->peer, fd);
-        } else if (errno == EAGAIN) {
-            c->has_pending = c->is_exhausted = false;
-        } else if (errno != ECONNABORTED) {
-            if (!c->is_exhausted)
-                log_failure("further TCP connections must wait: %s", strerror(errno));
-            c->is_exhausted = true;
-            c->due_ns = now_ns + ACCEPT_RETRY_NS;
-            return;
-        }
-    }
-}
-
 /* A listener that has restarted at a new address cannot reset the connection, and the outage that
  * would end it is long.  Its PINGs wake the loop for this check. */
 static void watch_silence(struct client *c, uint64_t now_ns)
@@ -216,7 +160,6 @@ uint64_t client_run(struct client *c, uint64_t now_ns)
             rdt_abort(c->ep, c->peer->sender.conn, now_ns);
         break;
     case CLIENT_READY:
-        accept_pending(c, now_ns);
         watch_silence(c, now_ns);
         break;
     case CLIENT_PAUSED:

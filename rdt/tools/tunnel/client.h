@@ -3,11 +3,8 @@
 #define RDT_TOOLS_TUNNEL_CLIENT_H
 
 /*
- * The side of a tunnel that accepts TCP connections.  It keeps one librdt connection to the
- * listener, and dials again whenever that ends.
- *
- * Without that connection, TCP connections wait in the kernel's backlog.  Once the listener has
- * been away for timeout_ns, each failed attempt resets them.
+ * The side of a tunnel that dials.  It keeps one librdt connection to the listener, and dials again
+ * whenever that ends.
  */
 
 #include "peer.h"
@@ -48,23 +45,20 @@ struct client {
     bool is_silent;           /* it has printed that the listener does not respond */
     uint64_t lookup_ns;       /* the earliest time for the next lookup of a silent listener */
     const char *last_failure; /* it is not printed twice in a row */
-
-    int listener_fd;   /* its epoll events point to NULL */
-    bool has_pending;  /* the backlog may hold a connection */
-    bool is_exhausted; /* a connection has had to wait since the backlog was last empty */
+    /* Set by each attempt that fails after timeout_ns.  The caller then resets the TCP connections
+     * that wait, and clears it. */
+    bool is_overdue;
 };
 
-/* Set the first four fields and zero the others before.  It fills in the port, if that is 0.
- * RDT_ESYS. */
-int client_open(struct client *c, struct rdt_addr *from, uint64_t now_ns);
-void client_close(struct client *c);
+/* Set the first four fields and zero the others before. */
+void client_init(struct client *c, uint64_t now_ns);
 
 void client_on_connected(struct client *c, uint64_t now_ns);
 
 /* `why` is a constant text. */
 void client_on_closed(struct client *c, enum rdt_closed reason, const char *why, uint64_t now_ns);
 
-/* Dials and accepts.  Returns the latest time for the next call. */
+/* Dials.  Returns the latest time for the next call. */
 uint64_t client_run(struct client *c, uint64_t now_ns);
 
 #endif

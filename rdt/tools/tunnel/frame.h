@@ -11,7 +11,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define TUNNEL_GREETING "rdt-cat tunnel 1\n"
+/* A stream's id, from the top: this bit, the index of the service, and a count from 1. */
+#define TUNNEL_ID_FROM_LISTENER (UINT64_C(1) << 63)
+enum { TUNNEL_ID_COUNT_BITS = 48 };
 
 enum {
     TUNNEL_HEADER_LEN = 13,
@@ -38,7 +40,7 @@ enum tunnel_reason {
     TUNNEL_REASON_RESET,       /* the TCP connection broke */
     TUNNEL_REASON_REFUSED,     /* by the target */
     TUNNEL_REASON_UNREACHABLE, /* the target has no route, or does not respond */
-    TUNNEL_REASON_FULL,        /* the listener lacks streams, descriptors or memory */
+    TUNNEL_REASON_FULL,        /* the side with the target lacks streams, descriptors or memory */
 };
 
 struct tunnel_frame {

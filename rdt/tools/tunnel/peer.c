@@ -5,7 +5,7 @@
 
 #include <assert.h>
 #include <stdlib.h>
-#include <string.h>
+#include <unistd.h>
 
 struct peer *peer_open(struct stream_context *context, struct rdt_endpoint *ep,
                        struct rdt_conn conn, uint64_t now_ns)
@@ -16,9 +16,10 @@ struct peer *peer_open(struct stream_context *context, struct rdt_endpoint *ep,
         return NULL;
     p->sender = (struct sender){.ep = ep, .conn = conn, .now_ns = now_ns};
     p->context = context;
+    p->opened_ns = now_ns;
     rdt_set_user(ep, conn, p);
-    if (context->target)
-        sender_greet(&p->sender);
+    if (context->listens)
+        sender_greet(&p->sender, &context->greeting);
     return p;
 }
 
@@ -26,7 +27,7 @@ void peer_close(struct peer *p)
 {
     sender_close(&p->sender);
     for (size_t i = 0; i < p->stream_count; i++)
-        stream_close(p->streams[i]);
+        stream_abandon(p->streams[i]);
     free(p);
 }
 
@@ -36,28 +37,42 @@ void peer_fail(struct peer *p, const char *why)
     rdt_abort(p->sender.ep, p->sender.conn, p->sender.now_ns);
 }
 
-static bool open_next(struct peer *p, int fd)
+static uint64_t make_id(bool is_from_listener, size_t service_idx, uint64_t count)
 {
-    struct stream *s = stream_open(p->context, &p->sender, p->last_id + 1, fd);
+    return (is_from_listener ? TUNNEL_ID_FROM_LISTENER : 0) |
+           (uint64_t)service_idx << TUNNEL_ID_COUNT_BITS | count;
+}
+
+static bool open_stream(struct peer *p, uint64_t id, int fd, struct addresses *target)
+{
+    struct stream *s = stream_open(p->context, &p->sender, id, fd, target);
 
     if (!s)
         return false;
-    p->last_id++;
-    p->streams[p->stream_count++] = s;
+    assert(p->stream_count < ALL_STREAMS_MAX);
+    size_t idx = p->stream_count++;
+
+    for (; idx > 0 && p->streams[idx - 1]->id > id; idx--)
+        p->streams[idx] = p->streams[idx - 1];
+    p->streams[idx] = s;
     return true;
 }
 
-/* Frames arrive in any order, so any frame opens its stream and all earlier ones. */
-static void open_up_to(struct peer *p, uint64_t id)
+/* Frames arrive in any order, so any frame opens its stream and the service's earlier ones. */
+static void open_up_to(struct peer *p, size_t service_idx, uint64_t count)
 {
-    while (p->last_id < id) {
-        if (p->context->stream_count < LISTENER_STREAMS_MAX && open_next(p, -1))
-            continue;
-        const struct tunnel_frame refusal = {
-            .type = TUNNEL_RESET, .stream_id = ++p->last_id, .reason = TUNNEL_REASON_FULL};
+    struct stream_context *context = p->context;
 
+    while (p->peer_counts[service_idx] < count) {
+        const uint64_t id = make_id(!context->listens, service_idx, ++p->peer_counts[service_idx]);
+        const struct tunnel_frame refusal = {
+            .type = TUNNEL_RESET, .stream_id = id, .reason = TUNNEL_REASON_FULL};
+
+        if (context->stream_count < ALL_STREAMS_MAX &&
+            open_stream(p, id, -1, &context->targets[service_idx]))
+            continue;
         log_failure("refused a TCP connection: %zu are open, and the maximum is %d",
-                    p->context->stream_count, LISTENER_STREAMS_MAX);
+                    context->stream_count, ALL_STREAMS_MAX);
         sender_queue(&p->sender, TUNNEL_CHANNEL_CONTROL, &refusal, NULL);
     }
 }
@@ -72,13 +87,22 @@ static int compare_id(const void *id, const void *entry)
 
 static int on_frame(struct peer *p, const struct tunnel_frame *frame)
 {
-    /* A client keeps each stream until its frames are acknowledged, which bounds the gap. */
-    const uint64_t id_max = p->last_id + (p->context->target ? PEER_STREAMS_MAX : 0);
+    const uint64_t id = frame->stream_id;
+    const bool is_own = (id >= TUNNEL_ID_FROM_LISTENER) == p->context->listens;
+    const size_t service_idx = (size_t)((id & ~TUNNEL_ID_FROM_LISTENER) >> TUNNEL_ID_COUNT_BITS);
+    const uint64_t count = id & ((UINT64_C(1) << TUNNEL_ID_COUNT_BITS) - 1);
 
-    if (frame->stream_id > id_max)
+    if (service_idx >= (is_own ? SERVICES_MAX : p->context->greeting.count))
+        return RDT_EINVAL;
+    /* A side keeps each stream until its frames are acknowledged, which bounds the gap. */
+    const uint64_t count_max =
+        is_own ? p->own_counts[service_idx] : p->peer_counts[service_idx] + PEER_STREAMS_MAX;
+
+    if (count == 0 || count > count_max)
         return RDT_EINVAL;
     p->keepalive.heard_ns = p->sender.now_ns;
-    open_up_to(p, frame->stream_id);
+    if (!is_own)
+        open_up_to(p, service_idx, count);
     struct stream **entry = bsearch(&frame->stream_id, p->streams, p->stream_count,
                                     sizeof(struct stream *), compare_id);
 
@@ -87,15 +111,16 @@ static int on_frame(struct peer *p, const struct tunnel_frame *frame)
 
 static void on_greeting(struct peer *p, const struct rdt_event *event)
 {
-    const bool matches = event->len == strlen(TUNNEL_GREETING) &&
-                         memcmp(event->bytes, TUNNEL_GREETING, event->len) == 0;
+    const bool listens = p->context->listens;
 
-    if (p->context->target)
-        peer_fail(p, "it is not a tunnel; it needs --from");
-    else if (!matches)
-        peer_fail(p, "it is not a tunnel of this version; it needs --to");
-    else
-        p->has_greeting = true;
+    if (p->has_greeting || !greeting_decode(&p->greeting, event->bytes, event->len)) {
+        peer_fail(p, listens ? "it is not a tunnel; it needs --from"
+                             : "it is not a tunnel of this version; it needs --to");
+        return;
+    }
+    p->has_greeting = true;
+    if (!listens && !p->greeting.is_version_1)
+        sender_greet(&p->sender, &p->context->greeting);
 }
 
 void peer_on_message(struct peer *p, const struct rdt_event *event, uint64_t now_ns)
@@ -118,11 +143,25 @@ void peer_on_message(struct peer *p, const struct rdt_event *event, uint64_t now
         peer_fail(p, err == RDT_ENOMEM ? "out of memory" : "it broke the tunnel's protocol");
 }
 
-void peer_add(struct peer *p, int fd)
+bool peer_add(struct peer *p, const char *service, int fd)
 {
+    const int idx = greeting_find(&p->greeting, service);
+
     assert(p->stream_count < PEER_STREAMS_MAX);
-    if (!open_next(p, fd))
+    if (idx < 0) {
+        log_failure("reset a connection: the peer has no --to %s%s",
+                    service[0] ? "named " : "without a name", service);
+        close(fd);
+        return false;
+    }
+    const uint64_t id = make_id(p->context->listens, (size_t)idx, p->own_counts[idx] + 1);
+
+    if (!open_stream(p, id, fd, NULL)) {
         log_failure("reset a TCP connection: out of memory");
+        return false;
+    }
+    p->own_counts[idx]++;
+    return true;
 }
 
 /* The streams take turns of one frame. */
@@ -148,6 +187,7 @@ static void free_finished(struct peer *p)
             p->streams[kept_count++] = p->streams[i];
             continue;
         }
+        p->context->complete_count += p->streams[i]->is_complete;
         stream_close(p->streams[i]);
         if (p->bulk_idx > kept_count)
             p->bulk_idx--;
@@ -167,9 +207,9 @@ void peer_run(struct peer *p, uint64_t now_ns)
     }
     send_bulk(p);
     free_finished(p);
-    if (p->context->target || p->has_greeting)
+    if (p->context->listens || p->has_greeting)
         keepalive_update(&p->keepalive, &p->context->keepalive, &p->sender,
-                         p->context->target && p->stream_count > 0);
+                         p->context->listens && p->stream_count > 0);
     if (p->sender.failure)
         peer_fail(p, p->sender.failure);
 }

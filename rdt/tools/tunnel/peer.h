@@ -7,10 +7,9 @@
 #include "stream.h"
 
 enum {
-    PEER_STREAMS_MAX = 1024, /* that a client opens at once */
-    /* For all clients together.  The listener may still write a stream that its client has freed.
-     */
-    LISTENER_STREAMS_MAX = 2 * PEER_STREAMS_MAX,
+    PEER_STREAMS_MAX = 1024, /* a side opens no stream while a peer has so many */
+    /* For all peers together.  A side may still write a stream that its peer has freed. */
+    ALL_STREAMS_MAX = 2 * PEER_STREAMS_MAX,
 };
 
 struct peer {
@@ -18,12 +17,15 @@ struct peer {
     struct keepalive keepalive;
     struct stream_context *context;
     char name[RDT_ADDR_TEXT_MAX]; /* for the listener's messages */
-    bool has_greeting;            /* a client has received the listener's */
-    const char *failure;          /* NULL, or why this side has aborted the connection */
-    uint64_t last_id;             /* the streams up to this one have been opened */
-    size_t bulk_idx;              /* the stream whose turn is next */
+    bool has_greeting;
+    struct greeting greeting; /* the services that the peer offers */
+    uint64_t opened_ns;
+    const char *failure;                /* NULL, or why this side has aborted the connection */
+    uint64_t own_counts[SERVICES_MAX];  /* streams opened so far to each of the peer's services */
+    uint64_t peer_counts[SERVICES_MAX]; /* and by the peer, to each of ours */
+    size_t bulk_idx;                    /* the stream whose turn is next */
     size_t stream_count;
-    struct stream *streams[LISTENER_STREAMS_MAX]; /* sorted by id */
+    struct stream *streams[ALL_STREAMS_MAX]; /* sorted by id */
 };
 
 /* Becomes the connection's rdt_user.  NULL: out of memory. */
@@ -39,8 +41,9 @@ void peer_fail(struct peer *p, const char *why);
 /* A message that breaks the protocol aborts the connection. */
 void peer_on_message(struct peer *p, const struct rdt_event *event, uint64_t now_ns);
 
-/* Opens a stream for an accepted socket, which it takes.  Fewer than PEER_STREAMS_MAX exist. */
-void peer_add(struct peer *p, int fd);
+/* Opens a stream for an accepted socket, which it takes.  Fewer than PEER_STREAMS_MAX exist.
+ * false: it has closed the socket, and printed why. */
+bool peer_add(struct peer *p, const char *service, int fd);
 
 /* Moves what can be moved between the sockets and the connection, and frees finished streams. */
 void peer_run(struct peer *p, uint64_t now_ns);

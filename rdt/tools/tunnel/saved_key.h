@@ -11,8 +11,8 @@
 #include <limits.h>
 #include <stddef.h>
 
-/* Names the file for the texts of --listen and --to, and creates it if it is missing.  RDT_ESYS or
- * RDT_EINVAL, with one line in `why`. */
+/* Names the file for the texts of --listen and the services, and creates it if it is missing.
+ * RDT_ESYS or RDT_EINVAL, with one line in `why`. */
 int saved_key_find(char path[PATH_MAX], const char *address, const char *target, char *why,
                    size_t why_cap);
 

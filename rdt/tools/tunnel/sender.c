@@ -112,14 +112,15 @@ void sender_queue(struct sender *s, enum tunnel_channel channel, const struct tu
     push(s, copy);
 }
 
-void sender_greet(struct sender *s)
+void sender_greet(struct sender *s, const struct greeting *greeting)
 {
-    struct outgoing *greeting = allocate(s, TUNNEL_CHANNEL_GREETING, strlen(TUNNEL_GREETING));
+    uint8_t bytes[GREETING_MAX];
+    struct outgoing *copy = allocate(s, TUNNEL_CHANNEL_GREETING, greeting_encode(greeting, bytes));
 
-    if (!greeting)
+    if (!copy)
         return;
-    memcpy(greeting->bytes, TUNNEL_GREETING, greeting->len);
-    push(s, greeting);
+    memcpy(copy->bytes, bytes, copy->len);
+    push(s, copy);
 }
 
 void sender_on_released(struct sender *s, struct outgoing *frame)

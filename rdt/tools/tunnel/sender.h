@@ -12,6 +12,7 @@
  */
 
 #include "frame.h"
+#include "greeting.h"
 
 #include <rdt/rdt.h>
 
@@ -49,7 +50,7 @@ bool sender_has_capacity(const struct sender *s, enum tunnel_channel channel);
 void sender_queue(struct sender *s, enum tunnel_channel channel, const struct tunnel_frame *frame,
                   uint64_t *unacked_bytes);
 
-void sender_greet(struct sender *s);
+void sender_greet(struct sender *s, const struct greeting *greeting);
 
 /* Takes the `user` of an RDT_EV_RELEASED. */
 void sender_on_released(struct sender *s, struct outgoing *frame);

@@ -46,6 +46,7 @@ static void finish_if_ended(struct stream *s)
         return;
     sockets_finish(s->fd);
     s->fd = -1;
+    s->is_complete = true;
     set_closed(s);
 }
 
@@ -75,7 +76,7 @@ static enum tunnel_reason reason_of(int error)
 /* Tries the addresses from target_idx on.  `error` is that of the one before. */
 static void connect_to_target(struct stream *s, int error)
 {
-    const struct addresses *target = s->context->target;
+    const struct addresses *target = s->target;
 
     for (; s->target_idx < target->count; s->target_idx++) {
         s->fd = sockets_connect(&target->list[s->target_idx], s->context->connect_ns);
@@ -89,7 +90,7 @@ static void connect_to_target(struct stream *s, int error)
 }
 
 struct stream *stream_open(struct stream_context *context, struct sender *sender, uint64_t id,
-                           int fd)
+                           int fd, struct addresses *target)
 {
     struct stream *s = malloc(sizeof *s);
 
@@ -101,13 +102,14 @@ struct stream *stream_open(struct stream_context *context, struct sender *sender
     *s = (struct stream){.id = id,
                          .context = context,
                          .sender = sender,
+                         .target = target,
                          .state = fd < 0 ? STREAM_RESOLVING : STREAM_OPEN,
                          .fd = fd,
                          .credit_bytes = TUNNEL_CREDIT_FIRST};
     window_init(&s->window, &context->budget_bytes);
     context->stream_count++;
     if (fd < 0) {
-        addresses_refresh(context->target, context->epoll_fd);
+        addresses_refresh(target, context->epoll_fd);
         return s;
     }
     sockets_limit_intake(fd, &s->intake);
@@ -124,6 +126,39 @@ void stream_close(struct stream *s)
     set_closed(s);
     s->context->stream_count--;
     free(s);
+}
+
+static bool is_due(const struct stream *s, const struct stream_ending *ending)
+{
+    return ending->has_arrived && ending->seq == s->received.next_seq;
+}
+
+void stream_abandon(struct stream *s)
+{
+    static struct sender nowhere = {.failure = "the connection has ended"};
+
+    if (s->state != STREAM_OPEN || !s->has_sent_end || !is_due(s, &s->end)) {
+        stream_close(s);
+        return;
+    }
+    s->sender = &nowhere;
+    s->next_orphan = s->context->orphans;
+    s->context->orphans = s;
+}
+
+void stream_run_orphans(struct stream_context *context)
+{
+    for (struct stream **link = &context->orphans; *link;) {
+        struct stream *s = *link;
+
+        stream_deliver(s);
+        if (stream_is_done(s)) {
+            *link = s->next_orphan;
+            stream_close(s);
+        } else {
+            link = &s->next_orphan;
+        }
+    }
 }
 
 bool stream_is_done(const struct stream *s)
@@ -186,13 +221,13 @@ static void report_reset(enum tunnel_reason reason)
     case TUNNEL_REASON_RESET:
         break;
     case TUNNEL_REASON_REFUSED:
-        log_failure("the listener's target refused a connection");
+        log_failure("the peer's target refused a connection");
         break;
     case TUNNEL_REASON_UNREACHABLE:
-        log_failure("the listener's target is unreachable or does not respond");
+        log_failure("the peer's target is unreachable or does not respond");
         break;
     case TUNNEL_REASON_FULL:
-        log_failure("the listener has too many connections");
+        log_failure("the peer has too many connections");
         break;
     }
 }
@@ -203,7 +238,7 @@ int stream_on_frame(struct stream *s, const struct tunnel_frame *frame)
         return 0;
     switch (frame->type) {
     case TUNNEL_OPEN:
-        return s->context->target ? 0 : RDT_EINVAL;
+        return s->target ? 0 : RDT_EINVAL;
     case TUNNEL_DATA:
         if (!window_on_arrived(&s->window, (uint32_t)frame->data_len))
             return RDT_EINVAL;
@@ -242,11 +277,6 @@ static void write_chunk(struct stream *s, const struct chunk *chunk)
     }
 }
 
-static bool is_due(const struct stream *s, const struct stream_ending *ending)
-{
-    return ending->has_arrived && ending->seq == s->received.next_seq;
-}
-
 static void write_received(struct stream *s)
 {
     while (s->state == STREAM_OPEN && s->is_writable && reorder_peek(&s->received))
@@ -272,7 +302,7 @@ static bool has_credit(const struct stream *s)
 /* As in TCP, a reset waits for no reader: it discards what the socket or the credit cannot take. */
 void stream_deliver(struct stream *s)
 {
-    if (s->state == STREAM_RESOLVING && !s->context->target->is_pending) {
+    if (s->state == STREAM_RESOLVING && !s->target->is_pending) {
         s->state = STREAM_CONNECTING;
         connect_to_target(s, 0);
     }

@@ -19,11 +19,15 @@
 
 /* What all streams of the process share. */
 struct stream_context {
-    int epoll_fd;             /* its events are edge-triggered, and point to a stream */
-    struct addresses *target; /* NULL on the side that accepts TCP connections */
-    uint64_t connect_ns;      /* the timeout for each address of the target */
-    uint64_t budget_bytes;    /* see window.h */
+    int epoll_fd; /* its events are edge-triggered, and point to a stream */
+    bool listens;
+    struct greeting greeting; /* names the targets */
+    struct addresses targets[SERVICES_MAX];
+    uint64_t connect_ns;   /* the timeout for each address of a target */
+    uint64_t budget_bytes; /* see window.h */
     size_t stream_count;
+    uint64_t complete_count; /* streams that ended in both directions, with all acknowledged */
+    struct stream *orphans;  /* see stream_abandon */
     struct keepalive_config keepalive;
 };
 
@@ -45,7 +49,10 @@ struct stream {
     uint64_t id;
     struct stream_context *context;
     struct sender *sender;
+    struct addresses *target; /* NULL if this side accepted the TCP connection */
+    struct stream *next_orphan;
     enum stream_state state;
+    bool is_complete; /* it was closed after both directions had ended */
     int fd;
     size_t target_idx; /* the address that is being tried */
 
@@ -68,13 +75,18 @@ struct stream {
     struct stream_ending reset;
 };
 
-/* Takes an accepted socket.  If `fd` is -1, it connects to the target instead.  NULL: out of
- * memory, and the socket is closed. */
+/* Takes an accepted socket.  If `fd` is -1, it connects to `target` instead.  NULL: out of memory,
+ * and the socket is closed. */
 struct stream *stream_open(struct stream_context *context, struct sender *sender, uint64_t id,
-                           int fd);
+                           int fd, struct addresses *target);
 
 /* Resets the socket if it is open, and frees the stream.  No frame may be unacknowledged. */
 void stream_close(struct stream *s);
+
+/* As stream_close, when the librdt connection has ended.  But a stream that only has to write what
+ * it holds becomes an orphan and goes on, because the peer has taken that data for delivered. */
+void stream_abandon(struct stream *s);
+void stream_run_orphans(struct stream_context *context);
 
 bool stream_is_done(const struct stream *s);
 

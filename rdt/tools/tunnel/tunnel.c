@@ -2,7 +2,9 @@
 #include "tunnel.h"
 
 #include "client.h"
+#include "entrance.h"
 #include "log.h"
+#include "stdio_bridge.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -29,12 +31,12 @@ static const int stop_signals[] = {SIGINT, SIGTERM, SIGHUP};
 struct tunnel {
     struct tunnel_config config;
     struct addresses listener;
-    struct addresses tcp_side;
+    struct entrance entrances[SERVICES_MAX];
+    size_t entrance_count;
     struct rdt_uring *driver;
     struct rdt_endpoint *ep;
     struct stream_context context;
-    struct client client; /* unless it listens */
-    bool has_client;
+    struct client client;            /* unless it listens */
     struct peer *peers[CLIENTS_MAX]; /* by the slot of their connection */
 };
 
@@ -64,26 +66,39 @@ static void handle_signals(void (*handler)(int))
 
 /* ---------- opening ---------- */
 
-static int resolve_all(struct tunnel *t, char *why, size_t why_cap)
+/* A port alone is on loopback. */
+static int resolve_service(struct addresses *out, const char *text, char *why, size_t why_cap)
 {
-    const char *text = t->config.tcp_address;
     const char *port = text + (text[0] == ':');
     const bool has_host = port[strspn(port, "0123456789")] != '\0';
     char on_loopback[ADDRESSES_NAME_MAX];
 
     snprintf(on_loopback, sizeof on_loopback, "127.0.0.1:%s", port);
-    int err = addresses_open(&t->tcp_side, has_host ? text : on_loopback, why, why_cap);
+    return addresses_open(out, has_host ? text : on_loopback, why, why_cap);
+}
 
-    if (!err)
-        err = addresses_open(&t->listener, t->config.address, why, why_cap);
-    if (err)
-        return err;
-    const struct addresses *remote = t->config.listen ? &t->tcp_side : &t->listener;
-
-    if (remote->list[0].port > 0 && (t->config.listen || remote->name[0] != ':'))
+static int check_remote(const struct addresses *remote, char *why, size_t why_cap)
+{
+    if (remote->list[0].port > 0 && remote->name[0] != ':')
         return 0;
     snprintf(why, why_cap, "%s: connecting needs a host and a port from 1 to 65535", remote->name);
     return RDT_EINVAL;
+}
+
+static int resolve_all(struct tunnel *t, char *why, size_t why_cap)
+{
+    int err = addresses_open(&t->listener, t->config.address, why, why_cap);
+
+    if (!err && !t->config.listen)
+        err = check_remote(&t->listener, why, why_cap);
+    for (size_t i = 0; !err && i < t->config.to->named.count; i++) {
+        struct addresses *target = &t->context.targets[i];
+
+        err = resolve_service(target, services_address(t->config.to, i), why, why_cap);
+        if (!err)
+            err = check_remote(target, why, why_cap);
+    }
+    return err;
 }
 
 static int open_driver(struct tunnel *t, char *why, size_t why_cap)
@@ -173,32 +188,57 @@ static void raise_descriptor_limit(void)
     setrlimit(RLIMIT_NOFILE, &limit);
 }
 
+static int open_next_entrance(struct tunnel *t, char *why, size_t why_cap)
+{
+    const size_t idx = t->entrance_count;
+    struct addresses local;
+    const int err = resolve_service(&local, services_address(t->config.from, idx), why, why_cap);
+
+    if (err)
+        return err;
+    t->entrances[idx] =
+        (struct entrance){.service = t->config.from->named.names[idx], .local = local.list[0]};
+    if (entrance_open(&t->entrances[idx], t->context.epoll_fd)) {
+        snprintf(why, why_cap, "cannot listen on %s: %s", local.name, strerror(errno));
+        return RDT_ESYS;
+    }
+    t->entrance_count++;
+    return 0;
+}
+
 static int open_tcp_side(struct tunnel *t, char *why, size_t why_cap)
 {
-    t->context = (struct stream_context){
-        .epoll_fd = epoll_create1(EPOLL_CLOEXEC),
-        .target = t->config.listen ? &t->tcp_side : NULL,
-        .connect_ns = t->config.connect_ns,
-        .budget_bytes = WINDOW_BUDGET_BYTES,
-        .keepalive = {.has_timeout = t->config.dead_ns > 0, .stays_busy = t->config.tcp}};
-    if (t->context.epoll_fd < 0 || rdt_uring_watch(t->driver, t->context.epoll_fd)) {
+    const struct tunnel_config *config = &t->config;
+    const size_t port_count = services_use_stdio(config->from) ? 0 : config->from->named.count;
+    struct stream_context *context = &t->context;
+    int err = 0;
+
+    context->listens = config->listen;
+    context->greeting = config->to->named;
+    context->greeting.is_version_1 = config->listen && port_count == 0 &&
+                                     context->greeting.count == 1 &&
+                                     context->greeting.names[0][0] == '\0';
+    context->connect_ns = config->connect_ns;
+    context->budget_bytes = WINDOW_BUDGET_BYTES;
+    context->keepalive =
+        (struct keepalive_config){.has_timeout = config->dead_ns > 0, .stays_busy = config->tcp};
+    context->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
+    if (context->epoll_fd < 0 || rdt_uring_watch(t->driver, context->epoll_fd)) {
         snprintf(why, why_cap, "cannot watch TCP sockets: %s", strerror(errno));
         return RDT_ESYS;
     }
-    if (t->config.listen)
-        return 0;
+    while (!err && t->entrance_count < port_count)
+        err = open_next_entrance(t, why, why_cap);
+    if (err || config->listen)
+        return err;
     t->client = (struct client){.config = {.listener = &t->listener,
-                                           .timeout_ns = t->config.connect_ns,
-                                           .tcp = t->config.tcp,
-                                           .quiet = t->config.quiet},
-                                .context = &t->context,
+                                           .timeout_ns = config->connect_ns,
+                                           .tcp = config->tcp,
+                                           .quiet = config->quiet},
+                                .context = context,
                                 .ep = t->ep,
                                 .driver = t->driver};
-    if (client_open(&t->client, &t->tcp_side.list[0], rdt_uring_now(t->driver))) {
-        snprintf(why, why_cap, "cannot listen on %s: %s", t->tcp_side.name, strerror(errno));
-        return RDT_ESYS;
-    }
-    t->has_client = true;
+    client_init(&t->client, rdt_uring_now(t->driver));
     return 0;
 }
 
@@ -327,10 +367,12 @@ static void take_socket_events(struct tunnel *t)
     const int count = epoll_wait(t->context.epoll_fd, events, EPOLL_EVENTS_MAX, 0);
 
     for (int i = 0; i < count; i++) {
-        if (events[i].data.ptr)
+        if (events[i].data.ptr) {
             stream_on_epoll(events[i].data.ptr, events[i].events);
-        else
-            t->client.has_pending = true;
+            continue;
+        }
+        for (size_t idx = 0; idx < t->entrance_count; idx++)
+            t->entrances[idx].has_pending = true;
     }
 }
 
@@ -361,13 +403,18 @@ static void notify_peers(struct tunnel *t)
 
 void tunnel_close(struct tunnel *t)
 {
-    if (t->has_client)
-        client_close(&t->client);
+    while (t->entrance_count > 0)
+        entrance_close(&t->entrances[--t->entrance_count]);
     if (t->context.epoll_fd >= 0)
         notify_peers(t);
     handle_signals(SIG_DFL);
     addresses_close(&t->listener);
-    addresses_close(&t->tcp_side);
+    for (size_t i = 0; i < SERVICES_MAX; i++)
+        addresses_close(&t->context.targets[i]);
+    for (struct stream *s; (s = t->context.orphans);) {
+        t->context.orphans = s->next_orphan;
+        stream_close(s);
+    }
     if (t->ep)
         rdt_free(t->ep);
     rdt_uring_free(t->driver);
@@ -378,30 +425,73 @@ void tunnel_close(struct tunnel *t)
 
 struct rdt_addr tunnel_local(const struct tunnel *t)
 {
-    return t->config.listen ? rdt_uring_local(t->driver) : t->tcp_side.list[0];
+    return rdt_uring_local(t->driver);
 }
 
-uint16_t tunnel_target_port(const struct tunnel *t)
+struct rdt_addr tunnel_entrance(const struct tunnel *t, size_t idx)
 {
-    assert(t->config.listen);
-    return t->tcp_side.list[0].port;
+    assert(idx < t->entrance_count);
+    return t->entrances[idx].local;
+}
+
+struct rdt_addr tunnel_target(const struct tunnel *t, size_t idx)
+{
+    assert(idx < t->context.greeting.count);
+    return t->context.targets[idx].list[0];
+}
+
+/* The newest client that offers the service, which may replace one that has restarted, or NULL. */
+static struct peer *find_client(const struct tunnel *t, const char *service)
+{
+    struct peer *found = NULL;
+
+    for (size_t i = 0; i < CLIENTS_MAX; i++) {
+        struct peer *p = t->peers[i];
+
+        if (p && greeting_find(&p->greeting, service) >= 0 &&
+            (!found || p->opened_ns > found->opened_ns))
+            found = p;
+    }
+    return found;
+}
+
+static uint64_t run_entrance(struct tunnel *t, struct entrance *e, uint64_t now_ns)
+{
+    if (!e->has_pending)
+        return RDT_FOREVER;
+    if (t->config.listen)
+        return entrance_run(e, find_client(t, e->service), now_ns);
+    if (t->client.state == CLIENT_READY)
+        return entrance_run(e, t->client.peer, now_ns);
+    return t->client.is_overdue ? entrance_run(e, NULL, now_ns) : RDT_FOREVER;
 }
 
 /* Returns the latest time for the next call. */
 static uint64_t run_peers(struct tunnel *t, uint64_t now_ns)
 {
     addresses_poll(&t->listener);
-    addresses_poll(&t->tcp_side);
+    for (size_t i = 0; i < t->context.greeting.count; i++)
+        addresses_poll(&t->context.targets[i]);
+    stream_run_orphans(&t->context);
     for (size_t i = 0; i < CLIENTS_MAX; i++) {
         if (t->peers[i])
             peer_run(t->peers[i], now_ns);
     }
     if (t->client.peer)
         peer_run(t->client.peer, now_ns);
-    return t->has_client ? client_run(&t->client, now_ns) : RDT_FOREVER;
+    uint64_t until_ns = t->config.listen ? RDT_FOREVER : client_run(&t->client, now_ns);
+
+    for (size_t i = 0; i < t->entrance_count; i++) {
+        const uint64_t due_ns = run_entrance(t, &t->entrances[i], now_ns);
+
+        until_ns = due_ns < until_ns ? due_ns : until_ns;
+    }
+    t->client.is_overdue = false;
+    return until_ns;
 }
 
-int tunnel_run(struct tunnel *t)
+/* Returns 0 after a signal, or once `is_reached`, unless that is NULL. */
+static int run_until(struct tunnel *t, bool (*is_reached)(const struct tunnel *))
 {
     while (!is_stopping) {
         const uint64_t now_ns = rdt_uring_now(t->driver);
@@ -412,10 +502,52 @@ int tunnel_run(struct tunnel *t)
 
         if (t->client.state == CLIENT_FAILED)
             return RDT_EREFUSED;
+        if (is_reached && is_reached(t))
+            break;
         if (rdt_uring_turn(t->driver, t->ep, until_ns, !rdt_has_events(t->ep))) {
             fprintf(stderr, "rdt-cat: the socket has failed: %s\n", strerror(errno));
             return RDT_ESYS;
         }
     }
     return 0;
+}
+
+static bool is_ready(const struct tunnel *t)
+{
+    return t->client.state == CLIENT_READY;
+}
+
+static bool has_no_stream(const struct tunnel *t)
+{
+    return t->context.stream_count == 0;
+}
+
+static int run_stdio(struct tunnel *t)
+{
+    int err = run_until(t, is_ready);
+
+    if (err || is_stopping)
+        return err ? err : RDT_ECONN;
+    const int fd = stdio_bridge_open();
+
+    if (fd < 0) {
+        fprintf(stderr, "rdt-cat: cannot copy standard input and output: %s\n", strerror(errno));
+        return RDT_ESYS;
+    }
+    if (!peer_add(t->client.peer, t->config.from->named.names[0], fd))
+        return RDT_EREFUSED;
+    err = run_until(t, has_no_stream);
+    if (err || is_stopping)
+        return err ? err : RDT_ECONN;
+    notify_peers(t); /* the output may take long */
+    handle_signals(SIG_DFL);
+    if (stdio_bridge_finish() && t->context.complete_count > 0)
+        return 0;
+    fputs("rdt-cat: the connection was reset\n", stderr);
+    return RDT_ECONN;
+}
+
+int tunnel_run(struct tunnel *t)
+{
+    return services_use_stdio(t->config.from) ? run_stdio(t) : run_until(t, NULL);
 }

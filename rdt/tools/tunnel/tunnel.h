@@ -7,14 +7,16 @@
  * runs the endpoint and all sockets.  A process has at most one.
  */
 
+#include "services.h"
+
 #include <rdt/rdt.h>
 
 struct tunnel; /* opaque */
 
 struct tunnel_config {
     const char *address; /* the listener's */
-    /* The listener's target, or where a client accepts.  Without a host, it is on loopback. */
-    const char *tcp_address;
+    const struct services *to;
+    const struct services *from; /* with "-", the only service of a client */
     bool listen;
     bool tcp;
     bool quiet;
@@ -31,13 +33,16 @@ int tunnel_open(struct tunnel **out, const struct tunnel_config *config, char *w
 /* Resets the TCP connections, and notifies the peers. */
 void tunnel_close(struct tunnel *t);
 
-/* Where this side waits: for clients if it is the listener, and otherwise for TCP connections. */
+/* Where the listener waits for clients. */
 struct rdt_addr tunnel_local(const struct tunnel *t);
 
-uint16_t tunnel_target_port(const struct tunnel *t);
+/* The addresses of a --from and of a --to. */
+struct rdt_addr tunnel_entrance(const struct tunnel *t, size_t idx);
+struct rdt_addr tunnel_target(const struct tunnel *t, size_t idx);
 
 /* Runs until SIGINT, SIGTERM or SIGHUP, and returns 0.  It prints its errors, which are
- * RDT_EREFUSED if a client's first connection fails, and RDT_ESYS. */
+ * RDT_EREFUSED if a client's first connection fails, and RDT_ESYS.  With "-" it returns when that
+ * connection has ended, and RDT_ECONN unless it was complete. */
 int tunnel_run(struct tunnel *t);
 
 #endif
