@@ -66,7 +66,10 @@ pure="$network|$clock|$thread|$file|$process|$print|$chance"
 row "rdt/core" only "$memory|$string|$compiler|$sanitizer|$mathematics|$crypto|$loader|$pages" \
     rdt -path '*.dir/core/*'
 row "rdt/trace" never "$network|$clock|$thread|$process|$chance" rdt -path '*/trace/*'
-row "nn" never "$network|$thread|$clock|$chance|rdt_.*" nn -path '*/src/*'
+row "nn" never "$network|$thread|$clock|$chance|rdt_.*" nn -path '*/src/*' \
+    -not -name context.c.o -not -name modules.c.o -not -name budget.c.o
+row "nn's sharing of a card" never "$network|$clock|$chance|rdt_.*" \
+    nn '(' -name context.c.o -o -name modules.c.o -o -name budget.c.o ')'
 row "cluster without host" never "$network|$clock|$thread|$chance" \
     cluster -not -name host.c.o -not -name process.c.o -not -name lookup.c.o \
     -not -name thread_system.c.o -not -name tunnel.c.o -not -name memory_watch.c.o -not -name shared_memory.c.o \
