@@ -53,6 +53,7 @@
 enum {
     GRANTER_BASE = 2048,      /* everybody's share */
     GRANTER_FIRST = 65536,    /* that of a new connection at most */
+    GRANTER_KEPT = 16384,     /* beyond the base, by one that rests; more overflows slow links */
     GRANTER_PART = 131072,    /* what is given to those who are served, where there is enough */
     GRANTER_PART_MIN = 16384, /* else so much, */
     GRANTER_SERVED = 2,       /* to so many */
