@@ -33,7 +33,8 @@ NEVER_WAIT = """
     Endpoint.borrowed Listener.__init__ Listener.__enter__ Listener.fileno
     Group.__enter__ Request.__init__ Request.done
     Cluster.__enter__ Cached.__init__ Cached.transpose Cached.T Cached.ndim Cached.release average matmul nearest
-    Model.start Model.state_dict Model.load_weights Run.__init__ Run.__enter__ Run.directory Run.done
+    Model.__init__ Model.load Model.start Model.state_dict Model.load_weights
+    Run.__init__ Run.__enter__ Run.directory Run.done
     Nodes.__init__ Nodes.arguments
 """
 X = np.random.default_rng(1).normal(size=(16, 4)).astype(np.float32)
@@ -347,8 +348,6 @@ def silent_start(scene):
 
 
 MODEL = {
-    "Model.__init__": blocking(model_with_silent_program, lambda _: Model(4, [layers.dense(2)])),
-    "Model.load": blocking(model_with_silent_program, lambda _: Model.load("saved")),
     "Model.plan": blocking(model_with_silent_program, Model.plan),
     "Model.evaluate": blocking(model_with_silent_program, lambda trained: trained.evaluate(X, Y)),
     "Model.weights_xxh3": blocking(model_with_silent_program, lambda trained: trained.weights_xxh3),
