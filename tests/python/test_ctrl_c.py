@@ -290,7 +290,6 @@ def model(scene):
 
 
 def model_with_silent_program(scene):
-    model(scene).save("saved")
     gradwire._onnx = mock.Mock()  # It needs an optional library, but only after the wait.
     _coordinator.program = silent_program
     return model(scene)
