@@ -97,6 +97,8 @@ bool budget_make_room(struct nn_device *device, uint64_t len)
 
 void nn_idle_give_up_all(const struct nn_device *device)
 {
-    while (close_oldest(device->context))
+    const struct device_context *context = device->context; /* the device may be an idle user's */
+
+    while (close_oldest(context))
         continue;
 }
