@@ -50,7 +50,7 @@ static const char *const allowed[] = {
     /* Settings of Check, the sanitizers and the tests themselves. */
     "CK_*", "*SAN_OPTIONS", "*SAN_SYMBOLIZER_PATH", "RDT_BACKEND", "RDT_TEST_*", "*_SHOW",
     "SIM_VERBOSE", "SCREENSHOTS", "GRADWIRE_SEED", "SEED", "NETS_FACTOR", "GUEST_ROOT",
-    "STAND_IN_*", "GRADWIRE_REAL_CARD", NULL};
+    "STAND_IN_*", "GRADWIRE_REAL_CARD", "GRADWIRE_ALLOW_SPILLS", NULL};
 
 /* These get the prefix OUTER_, which tests/with-proxy removes for a download. */
 static const char *const proxies[] = {"http_proxy", "https_proxy", "no_proxy", NULL};
