@@ -38,7 +38,8 @@ def result(*peer_seconds):
 
 def board(**results):
     cases = dict.fromkeys(CASES, result(4)) | results
-    return {"setup": {"CPU": "some", "Commit": "abc"}, "date": "", "is_trial": False, "cases": cases}
+    setup = {"CPU": "some", "Commit": "abc", "Release": "1.0"}
+    return {"setup": setup, "date": "", "is_trial": False, "cases": cases}
 
 
 class InTree(unittest.TestCase):
@@ -79,7 +80,7 @@ class Ratios(InTree):
             ({"cases": {"product": result(4)}}, 0, "Not compared.*loopback.*\n0 of 1 ratios"),
             ({"cases": {"product": result(3)}}, 1, "product got worse. Before: 2.00 .* Now: 1.50"),
             ({"cases": {}}, 1, "nothing to compare"),
-            ({"setup": {"CPU": "other", "Commit": "def"}}, 0, "^CPU changed from some to other.*\n0 of"),
+            ({"setup": {"CPU": "other", "Commit": "def", "Release": "2.0"}}, 0, "^CPU changed from some to other.*\n0 of"),
         ):
             scores.save(board() | change, self.file)
             command = [sys.executable, ROOT / "tools/bench/scoreboard", "compare", earlier, self.file]
@@ -107,7 +108,7 @@ class Publishing(InTree):
         _, picture, _, page, readme = files.values()
         self.assertIn("| **0.50** (0.25 to 1.50) | P, tuned | 2.00, 1.00 |", page)
         self.assertIn("**Failed**", page)
-        self.assertRegex(readme, r"(?s)^before\n.*not always win.*: failed\..*loopback: 0.50 times .* P\..*after\n$")
+        self.assertRegex(readme, r"(?s)^before\n.*embedding \| failed .*loopback \| 0.50 times .* P \|.*after\n$")
         self.assertNotIn("stale", readme)
         self.assertIn("0.50 times the speed of P", ElementTree.fromstring(picture).itertext())
 
@@ -130,7 +131,8 @@ class Publishing(InTree):
         scores.save(first, published)
         command = [sys.executable, self.tree / "tools/bench/scoreboard", "publish", self.file]
         for name, commit in (("loopback-key", "def"), ("request", "123")):
-            scores.save(first | {"setup": {"CPU": "other", "Commit": commit}, "cases": {name: result(6)}}, self.file)
+            setup = {"CPU": "other", "Commit": commit, "Release": "2.0"}
+            scores.save(first | {"setup": setup, "cases": {name: result(6)}}, self.file)
             self.assertEqual(subprocess.run(command, capture_output=True, check=False).returncode, 1)
             subprocess.run([*command, "--keep-others"], capture_output=True, check=True)
 
@@ -139,7 +141,7 @@ class Publishing(InTree):
         self.assertRegex(page, r"over loopback.* 3.00 .*\| 2 \|\n(?s:.*)Run 2 .* def .*: other")
         self.assertRegex(page, r"median.* 3.00 .*\| 3 \|\n(?s:.*)Run 3 .* 123 .*: other")
         self.assertRegex(page, r"percentile.*Not measured yet[ |]*\n")
-        self.assertIn("one computer (some; other)", (self.tree / "README.md").read_text())
+        self.assertRegex((self.tree / "README.md").read_text(), r"embedding .*\| 1.0 \|\n.*loopback .*\| 2.0 \|\n")
         last = scores.load(published)
         for path, text in pages.generate(last, self.tree).items():
             self.assertEqual(path.read_text(), text)
@@ -169,6 +171,7 @@ class Measuring(InTree):
         super().setUp()
         self.enterContext(mock.patch.object(records, "ROOT", self.tree))
         self.write("tools/bench/suite.py", SUITE)
+        shutil.copy(ROOT / "CMakeLists.txt", self.tree)
         self.commit()
         self.write("second", "seconds = 2")
 

@@ -214,7 +214,9 @@ def links_are_as_asked():
 
 def readme():
     with Yard() as yard:
-        words = manual.command("README", "tools/netem/net", {r"loss=\S+": r"\g<0>,seed=0"})[1:]
+        examples = manual.fenced((ROOT / "tools/netem/README.md").read_text(), "sh")
+        example = next(text for text in examples if text.startswith("tools/netem/net run"))
+        words = re.sub(r"loss=\S+", r"\g<0>,seed=0", example).replace("\\\n", "").split()[1:]
         said = yard.net(*(word.replace("build/", f"{BUILD}/") for word in words))[0]
         check("bytes=3000000" in said, said)
 

@@ -74,27 +74,8 @@ def cluster():
     assert shared > summary["steps"] / 2  # other processes can put a node on standby for a while
 
 
-def netem():
-    seeded = {r"loss=\S+": r"\g<0>,seed=0"}
-    assert "RECV bytes=3000000" in run(manual.command("README", "tools/netem/net", seeded))
-
-
-def library():
-    project = """cmake_minimum_required(VERSION 3.22)
-project(yours C)
-add_executable(your_program rdt/examples/hello.c)
-"""
-    with tempfile.TemporaryDirectory() as folder:
-        run(["cp", "-r", "rdt", folder])
-        Path(folder, "CMakeLists.txt").write_text(project + manual.blocks("README", "cmake")[0])
-        run(["cmake", "-G", "Ninja", "-S", folder, "-B", f"{folder}/build"])
-        run(["cmake", "--build", f"{folder}/build"])
-
-
 def finetune():
-    with started(on_machine(0, manual.command("README", "gradwire finetune"))) as host:
-        ticket = next(line.split()[2] for line in host.stdout if line.startswith("gradwire join "))
-        run(on_machine(1, manual.command("README", "gradwire join", {r"gw1\S+": ticket})))
+    run(manual.command("README", "gradwire finetune"))
     run(manual.command("README", "gradwire eval"))
     answers = list(map(json.loads, Path("orders/eval-answers.jsonl").read_text().splitlines()))
     before = [answer["match"] for answer in answers if answer["model"] == "base"]
@@ -103,12 +84,12 @@ def finetune():
     assert sum(after) / len(after) >= 0.8, after
 
 
-EXAMPLES = {example.__name__: example for example in (cluster, netem, library, finetune)}
+EXAMPLES = {example.__name__: example for example in (cluster, finetune)}
 
 
 def from_a_clone(work):
-    run(manual.command("README", "git clone", {"URL": manual.ROOT.as_uri()}))
-    os.chdir(manual.command("README", "cd ")[1])
+    run(["git", "clone", manual.ROOT.as_uri(), "gradwire"])
+    os.chdir("gradwire")
     assert_shown(re.search(r"1 node, no loss: .*", run(manual.command("README", "tools/quickstart")))[0])
     run([*manual.command("README", "tools/install"), "--prefix", work])
     model = manual.command("README", "gradwire finetune")[2]

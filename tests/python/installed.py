@@ -72,7 +72,7 @@ class Installed(unittest.TestCase):
 
     def test_pip_accepts_the_checkout(self):
         """A dry run, because each installation compiles for a minute. fresh-venv has downloaded the build tools."""
-        with_extra = shlex.split(re.search(r"`(pip install .*?)`", manual.opening("README"))[1])
+        with_extra = shlex.split(re.search(r"`(pip install '.*?)`", manual.opening("install#the-python-package"))[1])
         for words in (with_extra, manual.command("install#the-python-package", "pip install .")):
             done = subprocess.run([sys.executable, "-m", *words, "--dry-run", "--no-index", "--find-links",
                                    Path(sys.prefix).with_name("wheels")], cwd=manual.ROOT, text=True, timeout=LIMIT_S,

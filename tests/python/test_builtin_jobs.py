@@ -191,14 +191,13 @@ class QueueTest(PoolCase):
 
 
 class FaultTest(PoolCase):
-    def test_the_commands_of_the_readme_and_the_guide(self):
+    def test_jobs_alone_and_the_commands_of_the_guide(self):
         np.save(self.home / "rows.npy", np.load(self.home / "a.npy"))
         np.save(self.home / "b.npy", np.load(self.home / "b.npy").T)
-        self.start("host", *manual.command("README", "gradwire train", {r"examples/\S+": "run.json"})[1:]).expect(0)
-        self.start("host", *manual.command("README", "gradwire matmul")[1:]).expect(0)
+        self.start("host", "train", "run.json").expect(0)
+        self.start("host", "matmul", "a.npy", "b.npy", "-o", "c.npy").expect(0)
         (self.home / "c.npy").unlink()
         search = manual.command("join#pools", "gradwire nearest")
-        self.assertEqual(manual.command("README", "gradwire nearest"), search)
         first = self.start("host", *search[1:], *LOOPBACK)
         first.expect(0)
         self.start("a", *manual.command("join#pools", "gradwire join", {r"gw1\S+": first.ticket()})[1:])

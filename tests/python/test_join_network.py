@@ -235,7 +235,6 @@ class NetworkTest(JoinCase):
                  *"--steps 100 --batch 2 --lr 0.02 --nodes 2".split()]
         host = self.start("host", *words, environment=paced)
         join = manual.command("finetune", "gradwire join", {TICKET: (ticket := host.ticket())})
-        self.assertEqual(manual.command("README", "gradwire join", {TICKET: ticket}), join)
         hidden = self.start("hidden", *join[1:], environment=paced)
         host.wait_for("(?s)Elastic on 2 devices.*took step 3\n")
         hidden.wait_for("(?s)received .*took step 3\n")

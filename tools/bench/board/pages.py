@@ -44,13 +44,13 @@ def _measured(board: Record) -> list[str]:
     return [name for name in CASES if board["cases"][name] != scores.NOT_MEASURED]
 
 
-def _origin(board: Record, name: str) -> tuple[str, str]:
+def _origin(board: Record, name: str) -> tuple[str, str, str]:
     setup = scores.setup_of(board, name)
-    return setup["Commit"], setup["CPU"]
+    return setup["Release"], setup["Commit"], setup["CPU"]
 
 
-def _run_numbers(board: Record) -> dict[tuple[str, str], int]:
-    """Numbers the pairs of a commit and a CPU in the table's order."""
+def _run_numbers(board: Record) -> dict[tuple[str, str, str], int]:
+    """Numbers the origins in the table's order."""
     origins = dict.fromkeys(_origin(board, name) for name in _measured(board))
     return {origin: number for number, origin in enumerate(origins, 1)}
 
@@ -64,21 +64,18 @@ def _table(board: Record) -> Iterator[str]:
         run = run_numbers[_origin(board, name)] if name in _measured(board) else ""
         yield f"| [{case.title}]({case.suite.page}) | {' | '.join(_cells(board['cases'][name]))} | {run} |"
     yield ""
-    for (commit, cpu), number in run_numbers.items():
-        yield f"Run {number} was at commit {commit} on this CPU: {cpu}."
+    for (release, commit, cpu), number in run_numbers.items():
+        yield f"Run {number} measured release {release}, at commit {commit} on this CPU: {cpu}."
     yield "[scoreboard.json](scoreboard.json) has the libraries' versions, and every setting that was tried."
 
 
 def _headlines(board: Record) -> Iterator[str]:
-    def claim(name: str) -> str:
-        return f"- {CASES[name].title}: {scores.verdict(board['cases'][name])}."
-
-    wins = [name for name in HEADLINES if (scores.ratio(board["cases"][name]) or 0) >= 1]
-    cpus = dict.fromkeys(scores.setup_of(board, name)["CPU"] for name in _measured(board))
-    yield from map(claim, wins)
-    yield "\n![Time against packet loss, for Gradwire, TCP and Gloo](docs/benchmarks/loss.svg)\n"
-    yield f"Each ran on one computer ({'; '.join(cpus)}). The links were emulated. Gradwire does not always win:\n"
-    yield from (claim(name) for name in HEADLINES if name not in wins)
+    yield "| Case | Gradwire against the fastest peer | Release |"
+    yield "|---|---|---|"
+    for name in HEADLINES:
+        release = scores.setup_of(board, name)["Release"] if name in _measured(board) else ""
+        yield f"| {CASES[name].title} | {scores.verdict(board['cases'][name])} | {release} |"
+    yield "\nEach ran on one computer with two cores and emulated links. See [all results](docs/benchmarks/README.md)."
 
 
 def _with_block(page: Path, lines: Iterable[str]) -> str:

@@ -5,6 +5,7 @@ import contextlib
 import datetime
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -33,10 +34,17 @@ _PACKAGES = (
 _TIMEOUT_FACTOR, _TIMEOUT_MIN_S, _CLEANUP_S = 4, 600, 15
 
 
+def _release() -> str:
+    """The release that the tree is, or will become."""
+    (version,) = re.findall(r"project\(gradwire VERSION (\S+)", (records.ROOT / "CMakeLists.txt").read_text())
+    return version
+
+
 def current_setup() -> dict[str, str]:
     """Returns what must be equal for all cases in one file."""
     setup, cpu = records.setup(), records.cpu_info()
     del setup["Date"]
+    setup["Release"] = _release()
     # Virtual machines give different processors the same name.
     identity = " ".join(cpu.get(key, "") for key in ("cpu family", "model", "stepping", "flags", "CPU part"))
     setup |= {"CPU checksum": f"{zlib.crc32(identity.encode()):08x}", "Python": sys.version.split()[0]}

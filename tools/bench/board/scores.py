@@ -57,7 +57,7 @@ def merged(earlier: Record, later: Record) -> Record:
 
 
 def _check_setup(setup: dict[str, str]) -> None:
-    if missing := {"CPU", "Commit"} - setup.keys():
+    if missing := {"CPU", "Commit", "Release"} - setup.keys():
         raise KeyError(*sorted(missing))
 
 
@@ -117,7 +117,7 @@ def setup_changes(earlier: Record, later: Record) -> list[str]:
     for name in comparable_cases(earlier, later):
         for key, before in setup_of(earlier, name).items():
             now = setup_of(later, name).get(key, before)
-            if key != "Commit" and now != before:
+            if key not in ("Commit", "Release") and now != before:
                 changes.append(f"{key} changed from {before} to {now}")
     return list(dict.fromkeys(changes))
 
