@@ -80,7 +80,11 @@ class Ratios(InTree):
             ({"cases": {"product": result(4)}}, 0, "Not compared.*loopback.*\n0 of 1 ratios"),
             ({"cases": {"product": result(3)}}, 1, "product got worse. Before: 2.00 .* Now: 1.50"),
             ({"cases": {}}, 1, "nothing to compare"),
-            ({"setup": {"CPU": "other", "Commit": "def", "Release": "2.0"}}, 0, "^CPU changed from some to other.*\n0 of"),
+            (
+                {"setup": {"CPU": "other", "Commit": "def", "Release": "2.0"}},
+                0,
+                "^CPU changed from some to other.*\n0 of",
+            ),
         ):
             scores.save(board() | change, self.file)
             command = [sys.executable, ROOT / "tools/bench/scoreboard", "compare", earlier, self.file]

@@ -50,12 +50,23 @@ class Race(NamedTuple):
 class Outcome(NamedTuple):
     size: str
     peer: str
-    ours_s: float
-    peer_s: float
-    ratios: list[float]  # of each round
+    our_rounds_s: list[float]  # for one call
+    peer_rounds_s: list[float]
     target: float
     is_right: bool
     note: str
+
+    @property
+    def ours_s(self) -> float:
+        return statistics.median(self.our_rounds_s)
+
+    @property
+    def peer_s(self) -> float:
+        return statistics.median(self.peer_rounds_s)
+
+    @property
+    def ratios(self) -> list[float]:
+        return [theirs / ours for ours, theirs in zip(self.our_rounds_s, self.peer_rounds_s, strict=True)]
 
 
 class Setup(contextlib.ExitStack):
@@ -154,9 +165,8 @@ def measure(race: Race, rounds: int | None, is_trial: bool) -> Outcome:
 
     ours = times.pop("")
     peer = min(times, key=lambda name: statistics.median(times[name]))
-    ratios = [theirs / own for own, theirs in zip(ours, times[peer], strict=True)]
     notes = [f"WRONG: differs from {wrong[0]}"] if wrong else []
     if qualities:
         notes.append(f"{qualities['']} against {qualities[peer]}")
-    medians = statistics.median(ours) / race.calls, statistics.median(times[peer]) / race.calls
-    return Outcome(race.size, peer, *medians, ratios, race.target, not wrong, "; ".join(notes))
+    our_rounds_s, peer_rounds_s = ([seconds / race.calls for seconds in side] for side in (ours, times[peer]))
+    return Outcome(race.size, peer, our_rounds_s, peer_rounds_s, race.target, not wrong, "; ".join(notes))
