@@ -39,7 +39,7 @@ enum { STATUS_TOO_LATE = -1 };
 
 enum { OPEN_FOLDERS_MAX = 16 };
 
-/* Patterns of the variables that a test inherits.  docs/testing.md lists them too. */
+/* Patterns of the variables that a test inherits. */
 static const char *const allowed[] = {
     /* Where this machine has its programs, libraries and devices. */
     "PATH", "TMPDIR", "LD_LIBRARY_PATH", "LIBRARY_PATH", "CPATH", "C_INCLUDE_PATH", "CC", "CXX",
