@@ -218,19 +218,28 @@ static bool is_fragment(const uint8_t *header)
     return (header[6] & 0x3f) != 0 || header[7] != 0;
 }
 
+/* The node that an address belongs to, or -1.  Each has a second one, to which it may move. */
+static int find_addressee(const uint8_t *address)
+{
+    enum { SECOND_HOST = 101 };
+    static const uint8_t network[] = {10, 77, 0};
+    const int idx = address[3] - (address[3] >= SECOND_HOST ? SECOND_HOST : 1);
+
+    return memcmp(address, network, sizeof network) == 0 && idx < node_count ? idx : -1;
+}
+
 /* The addressee travels beside the bytes: damage on the way must not change it. */
 static void put_packet(struct node *from, void *packet, size_t len, uint64_t now)
 {
-    static const uint8_t network[] = {10, 77, 0};
-    const uint8_t *to = (const uint8_t *)packet + 16; /* the destination */
+    const int to = find_addressee((const uint8_t *)packet + 16); /* the destination */
     struct rdt_arrival one = {
         .bytes = packet, .len = len, .ecn = ((const uint8_t *)packet)[1] & TRAIN_ECN};
 
-    if (memcmp(to, network, sizeof network) != 0 || to[3] == 0 || to[3] > node_count) {
+    if (to < 0) {
         from->astray++;
         return;
     }
-    one.from.port = to[3] - 1;
+    one.from.port = (uint16_t)to;
     if (is_cut_off(from, now))
         return;
     /* The node's kernel splits a datagram that exceeds the device's MTU, which would let it pass.
