@@ -44,6 +44,10 @@ a longer one, or when a side stops, they are reset, and the client connects
 again by itself. Host names are resolved again for each connection. An idle
 tunnel sends a keep-alive every 25 seconds.
 
+Connections also survive when one side gets a new address. If that is the
+listener, it must listen on all addresses without *--tcp*, and no NAT or
+firewall in front of the client may drop packets from the new address.
+
 # KEYS
 
 With a key, data is encrypted and authenticated. The first of these applies:

@@ -25,12 +25,14 @@ static void send_all(struct side *from, struct side *to)
 
     while (rdt_next_train(from->sender.ep, now_ns, bytes, sizeof bytes, &train)) {
         const struct rdt_arrival arrival = {
-            .from = from->address, .bytes = bytes, .len = train.len};
+            .from = from->address, .local = to->address, .bytes = bytes, .len = train.len};
+        const bool has_source =
+            train.local.port == 0 || rdt_addr_equal(&train.local, &from->address);
 
         sent_bytes += train.len + IP_UDP_HEADER_BYTES;
         if (is_client_asleep)
             rdt_input_unreachable(from->sender.ep, &to->address, bytes, train.len, now_ns);
-        else
+        else if (has_source && rdt_addr_equal(&train.to, &to->address))
             rdt_input_train(to->sender.ep, &arrival, train.segment_len, now_ns);
     }
 }
@@ -132,6 +134,25 @@ START_TEST(keepalive__a_busy_client_whose_port_has_closed_is_given_up)
 }
 END_TEST
 
+/* The loop takes each side, and each second of two intervals between keep-alives. */
+START_TEST(keepalive__an_idle_side_that_moves_is_found_before_the_client_gives_up)
+{
+    struct side *moved = &sides[_i % SIDE_COUNT];
+    const struct sender *other = &sides[1 - _i % SIDE_COUNT].sender;
+    const struct sender *client = &sides[CLIENT].sender;
+    struct rdt_addr known;
+
+    run(20 + (uint64_t)_i / SIDE_COUNT);
+    moved->address = rdt_addr_v4(127, 0, 0, 2, moved->address.port);
+    for (int i = 0; i < 35; i++) {
+        run(1);
+        ck_assert_uint_lt(rdt_silence_ns(client->ep, client->conn, now_ns), 33 * second_ns);
+    }
+    ck_assert_int_eq(rdt_peer(other->ep, other->conn, &known), 0);
+    ck_assert(rdt_addr_equal(&known, &moved->address));
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("tunnel_keepalive");
@@ -142,6 +163,9 @@ int main(void)
     tcase_add_test(pair, keepalive__an_idle_month_takes_less_than_30_mb_and_keeps_a_nat_open);
     tcase_add_test(pair, keepalive__a_connection_survives_ten_minutes_of_sleep_but_not_sixteen);
     tcase_add_test(pair, keepalive__a_busy_client_whose_port_has_closed_is_given_up);
+    tcase_add_loop_test(pair,
+                        keepalive__an_idle_side_that_moves_is_found_before_the_client_gives_up, 0,
+                        50 * SIDE_COUNT);
     suite_add_tcase(suite, pair);
     srunner_run_all(runner, CK_NORMAL);
     const int failed = srunner_ntests_failed(runner);

@@ -2,7 +2,7 @@
 #include "keepalive.h"
 
 static const uint64_t busy_ping_ns = 500000000;
-static const uint64_t busy_ns = 10000000000; /* after the last frame */
+static const uint64_t busy_ns = 10000000000; /* after the last frame, or an unanswered PING */
 
 static bool is_recent(uint64_t then_ns, uint64_t now_ns)
 {
@@ -15,8 +15,11 @@ void keepalive_update(struct keepalive *k, const struct keepalive_config *config
     const uint64_t now_ns = sender->now_ns;
     const bool has_heard = is_recent(k->heard_ns, now_ns);
     const bool is_sending = sender->stats.in_flight_bytes > 0 && !k->is_idle;
-    const bool is_idle =
-        !config->stays_busy && !has_heard && !is_sending && !is_recent(sender->queued_ns, now_ns);
+    const uint64_t silence_ns = rdt_silence_ns(sender->ep, sender->conn, now_ns);
+    const bool is_unanswered =
+        silence_ns > KEEPALIVE_IDLE_PING_NS && silence_ns < KEEPALIVE_IDLE_PING_NS + busy_ns;
+    const bool is_idle = !config->stays_busy && !has_heard && !is_sending && !is_unanswered &&
+                         !is_recent(sender->queued_ns, now_ns);
     const bool ignores_errors = guards_streams && !has_heard && !config->has_timeout;
 
     if (is_idle == k->is_idle && ignores_errors == k->ignores_errors)

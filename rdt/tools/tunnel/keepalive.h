@@ -6,9 +6,12 @@
  * How often one librdt connection pings, and what ends it.
  *
  * DESIGN: a busy connection pings often, so that it follows a change of address at once.  An idle
- * one only keeps a NAT open.  A NAT that has forgotten an idle or sleeping client may answer "port
- * unreachable" long before that client's next PING, so a listener with streams to lose believes
- * that error only while the client's frames are recent.
+ * one only keeps a NAT open.  An unanswered PING makes it busy: librdt tries a new address of its
+ * own only after two intervals, and a client that resolves a name would not wait for two idle ones.
+ *
+ * A NAT that has forgotten an idle or sleeping client may answer "port unreachable" long before
+ * that client's next PING, so a listener with streams to lose believes that error only while the
+ * client's frames are recent.
  */
 
 #include "sender.h"
