@@ -76,8 +76,10 @@ foreach(link pause lte starlink wifi-busy)
   gradwire_script_test(NAME netem_jobs_on_${link} LABELS netns slow long TIMEOUT 300
     COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/real_links.py ${PROJECT_BINARY_DIR} ${link})
 endforeach()
-gradwire_script_test(NAME netem_tunnel_programs LABELS netns integration TIMEOUT 300
-  COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/tunnel_programs.py ${PROJECT_BINARY_DIR})
+foreach(case programs moves)
+  gradwire_script_test(NAME netem_tunnel_${case} LABELS netns integration TIMEOUT 300
+    COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/tunnel_programs.py ${PROJECT_BINARY_DIR} ${case})
+endforeach()
 gradwire_script_test(NAME netem_training_in_two_zones LABELS netns slow long TIMEOUT 300
   COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/two_zones.py ${PROJECT_BINARY_DIR})
 gradwire_script_test(NAME netem_judgement LABELS netem slow
