@@ -4,6 +4,7 @@
 
 readme.py BUILD.  Programs, their options and the files of the tree are there; nothing is trained.
 A test also takes each command in README.md, in the opening of a guide, and in a section that any test names; see tests/e2e/manual.py.
+A guide has at most 1,500 words.
 """
 import functools
 import itertools
@@ -20,6 +21,7 @@ import manual  # noqa: E402
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 PYTHON = "/usr/bin/python3"  # has Debian's NumPy
 IN_PATH = "export PATH=$PWD/build/bin"  # from there on the names alone will do
+GUIDE_WORDS_MAX = 1500  # as `wc -w` counts them
 # These take minutes, so CI runs each once, in a stage of its own.
 STAGES = {
     "tools/test core": "core",
@@ -75,12 +77,18 @@ def untested():
             for line in manual.lines(page) if (page, line) not in taken and STAGES.get(line) not in stages]
 
 
+def long_guides():
+    counts = {page: len(page.read_text().split()) for page in sorted(ROOT.glob("docs/guide/*.md"))}
+    return [f"{page.relative_to(ROOT)}: has {count} words; the maximum is {GUIDE_WORDS_MAX}"
+            for page, count in counts.items() if count > GUIDE_WORDS_MAX]
+
+
 def main():
     pages = [ROOT / "README.md", *sorted(ROOT.glob("docs/benchmarks/*.md")), *sorted(ROOT.glob("docs/guide/*.md"))]
     commands = [(page, line) for page in pages for line in commands_of(page)]
     faults = [f"{page.relative_to(ROOT)}: {line}: {fault}" for page, line in commands
               for fault in faults_of(shlex.split(line, comments=True), pathlib.Path(sys.argv[1]))]
-    faults += untested()
+    faults += untested() + long_guides()
     if len(commands) < 15:
         faults.append(f"only {len(commands)} commands were found")
     print("\n".join(faults) or f"readme: {len(commands)} commands, no fault")
