@@ -428,6 +428,21 @@ class Long(Case):
         send_all(kept[1], b"late answer")
         self.assertEqual(read_all(kept[0]), b"late answer")
 
+    def test_a_slow_reader_gets_all_that_a_program_wrote_before_it_closed(self):
+        _, client = self.tunnel()
+        self.target.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        data = random.Random(8).randbytes(240_000)
+        slow, talking, witness = (self.connect(client) for _ in range(3))
+        for (near, _), sent in (slow, data), (talking, data), (witness, b""):
+            near.sendall(sent)
+            near.setsockopt(socket.IPPROTO_TCP, socket.TCP_LINGER2, 12 if near is witness[0] else 1)
+            near.close()
+        errors = select.poll()
+        errors.register(witness[1], select.POLLERR)
+        self.assertTrue(errors.poll(LIMIT_S * 1000))  # so the others have been given up too
+        self.assertTrue(read_all(slow[1]) == data)
+        self.assertRaises(ConnectionError, talking[1].sendall, bytes(1 << 26))
+
     def test_a_program_writes_little_ahead_of_a_slow_link(self):
         _, client = self.tunnel("--rate-limit", "1mbit")
         self.target.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, b"reno")  # BBR takes a larger buffer

@@ -5,6 +5,7 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -174,6 +175,20 @@ void sockets_probe(int fd)
     set_option(fd, IPPROTO_TCP, TCP_KEEPIDLE, PROBE_INTERVAL_S);
     set_option(fd, IPPROTO_TCP, TCP_KEEPINTVL, PROBE_INTERVAL_S);
     set_option(fd, IPPROTO_TCP, TCP_KEEPCNT, PROBE_COUNT);
+}
+
+bool sockets_has_unread(int fd)
+{
+    int len = 0;
+
+    return ioctl(fd, FIONREAD, &len) == 0 && len > 0;
+}
+
+bool sockets_has_unacked(int fd)
+{
+    int len = 0;
+
+    return ioctl(fd, TIOCOUTQ, &len) == 0 && len > 0;
 }
 
 void sockets_finish(int fd)

@@ -40,6 +40,9 @@ void sockets_on_read(int fd, struct intake *intake, uint32_t len, uint64_t now_n
  * once the program's kernel has forgotten a closed connection, which takes Linux 60 s. */
 void sockets_probe(int fd);
 
+bool sockets_has_unread(int fd);
+bool sockets_has_unacked(int fd);
+
 /* Closes the socket, and lets the kernel deliver what was written. */
 void sockets_finish(int fd);
 

@@ -46,7 +46,7 @@ static void finish_if_ended(struct stream *s)
         return;
     sockets_finish(s->fd);
     s->fd = -1;
-    s->is_complete = true;
+    s->is_complete = !s->reset.has_arrived;
     set_closed(s);
 }
 
@@ -299,7 +299,29 @@ static bool has_credit(const struct stream *s)
     return s->credit_bytes > TUNNEL_DATA_OVERHEAD;
 }
 
-/* As in TCP, a reset waits for no reader: it discards what the socket or the credit cannot take. */
+/* As in TCP, a reset waits for no reader: it discards what the socket or the credit cannot take.
+ * But after an END, the peer's program may only have closed its socket (see sockets_probe).  A slow
+ * reader then gets all, unless it sends something. */
+static void apply_reset(struct stream *s)
+{
+    const bool owes_data = s->state == STREAM_OPEN && is_due(s, &s->end) &&
+                           !(s->is_readable && sockets_has_unread(s->fd));
+
+    if (owes_data && !s->has_written_end)
+        return;
+    if (owes_data && sockets_has_unacked(s->fd)) {
+        sockets_finish(s->fd);
+        s->fd = -1;
+    }
+    set_closed(s);
+}
+
+/* A RESET must not overtake the END. */
+static bool may_send_reset(const struct stream *s)
+{
+    return s->has_sent_end ? s->unacked_bytes == 0 : !has_credit(s);
+}
+
 void stream_deliver(struct stream *s)
 {
     if (s->state == STREAM_RESOLVING && !s->target->is_pending) {
@@ -310,8 +332,8 @@ void stream_deliver(struct stream *s)
         write_received(s);
     finish_if_ended(s);
     if (s->state != STREAM_CLOSED && is_due(s, &s->reset))
-        set_closed(s);
-    else if (s->state == STREAM_BROKEN && (s->has_sent_end || !has_credit(s)))
+        apply_reset(s);
+    else if (s->state == STREAM_BROKEN && may_send_reset(s))
         reset(s, TUNNEL_REASON_RESET);
 }
 
