@@ -471,6 +471,16 @@ class Long(Case):
         self.wait_for(listener, "disconnected")
         self.assertTrue(read_all(far) == data)
 
+    def test_a_full_standard_output_that_is_closed_ends_the_client(self):
+        reader, writer = os.pipe()
+        wrapper = "sh", "-c", 'exec "$@" </dev/null', "sh"
+        client = self.start(f"127.0.0.1:{self.listener().port}", "--from", "-", wrapper=wrapper, stdio=writer)
+        os.close(writer)
+        fill(self.accept())
+        os.close(reader)
+        client.wait(LIMIT_S)
+        self.ends(client, 1, "cannot write standard output")
+
     def with_names(self, address):
         """Returns the file that holds the address of every name, and a wrapper that uses it."""
         names = self.state / "names"

@@ -57,12 +57,22 @@ static void *copy_input(void *unused)
     return unused;
 }
 
+/* Further data resets the stream.  The tunnel would not try to write any to a full socket. */
+static void refuse_data(void)
+{
+    char bytes[BUFFER_BYTES];
+
+    shutdown(bridge_fd, SHUT_RD);
+    while (read(bridge_fd, bytes, sizeof bytes) > 0)
+        continue;
+}
+
 static void *copy_output(void *unused)
 {
     output_end = copy(bridge_fd, STDOUT_FILENO);
     if (output_end == COPY_WRITE_FAILED) {
         fprintf(stderr, "rdt-cat: cannot write standard output: %s\n", strerror(errno));
-        shutdown(bridge_fd, SHUT_RD); /* further data resets the stream */
+        refuse_data();
     }
     shutdown(STDOUT_FILENO, SHUT_WR); /* it may be the same socket as standard input */
     close(STDOUT_FILENO);
