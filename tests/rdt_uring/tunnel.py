@@ -481,6 +481,22 @@ class Long(Case):
         client.wait(LIMIT_S)
         self.ends(client, 1, "cannot write standard output")
 
+    def offering_client(self):
+        """Returns a listener whose `port` is that of its --from, and the client that offers the service."""
+        listener = self.serve("-l", "127.0.0.1:0", "--from", 0)
+        client = self.start(f"127.0.0.1:{listener.port}", "--to", self.target_port)
+        listener.port = int(self.wait_for(listener, r"^listening on .*:(\d+)")[1])
+        self.wait_for(client, "^connected")
+        self.assertRaises(subprocess.TimeoutExpired, client.wait, 1)  # for its greeting
+        return listener, client
+
+    def test_a_new_connection_to_a_killed_client_is_reset(self):
+        listener, client = self.offering_client()
+        client.kill()
+        client.wait()
+        self.assert_refused(listener)
+        self.wait_for(listener, "stopped responding")
+
     def with_names(self, address):
         """Returns the file that holds the address of every name, and a wrapper that uses it."""
         names = self.state / "names"

@@ -20,7 +20,12 @@ void keepalive_update(struct keepalive *k, const struct keepalive_config *config
         silence_ns > KEEPALIVE_IDLE_PING_NS && silence_ns < KEEPALIVE_IDLE_PING_NS + busy_ns;
     const bool is_idle = !config->stays_busy && !has_heard && !is_sending && !is_unanswered &&
                          !is_recent(sender->queued_ns, now_ns);
-    const bool ignores_errors = guards_streams && !has_heard && !config->has_timeout;
+
+    /* A stream whose OPEN is unacknowledged is nothing to lose. */
+    k->has_known_streams =
+        guards_streams && (k->has_known_streams || has_heard ||
+                           sender->channels[TUNNEL_CHANNEL_CONTROL].unacked_bytes == 0);
+    const bool ignores_errors = k->has_known_streams && !has_heard && !config->has_timeout;
 
     if (is_idle == k->is_idle && ignores_errors == k->ignores_errors)
         return;

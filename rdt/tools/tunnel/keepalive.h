@@ -28,6 +28,7 @@ struct keepalive_config {
 struct keepalive {
     uint64_t heard_ns; /* when the last frame arrived; 0: none has */
     bool is_idle;
+    bool has_known_streams; /* the client has learnt of a stream since the listener last had none */
     bool ignores_errors;
 };
 
