@@ -497,6 +497,14 @@ class Long(Case):
         self.assert_refused(listener)
         self.wait_for(listener, "stopped responding")
 
+    def test_a_listener_says_that_connections_wait_for_a_silent_client(self):
+        listener, client = self.offering_client()
+        client.send_signal(signal.SIGSTOP)
+        near = self.dial(listener)
+        self.wait_for(listener, "does not respond; TCP connections wait")
+        client.send_signal(signal.SIGCONT)
+        self.exchange(near, self.accept())
+
     def with_names(self, address):
         """Returns the file that holds the address of every name, and a wrapper that uses it."""
         names = self.state / "names"

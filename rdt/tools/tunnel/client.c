@@ -108,30 +108,24 @@ static void set_ready(struct client *c)
     c->state = CLIENT_READY;
     c->due_ns = RDT_FOREVER;
     c->was_ready = true;
-    c->is_silent = false;
+    c->lookup_ns = 0;
     c->last_failure = NULL;
     if (!c->config.quiet)
         fprintf(stderr, "connected to %s\n", c->config.listener->name);
 }
 
 /* A listener that has restarted at a new address cannot reset the connection, and the outage that
- * would end it is long.  Its PINGs wake the loop for this check. */
+ * would end it is long. */
 static void watch_silence(struct client *c, uint64_t now_ns)
 {
     const struct rdt_conn conn = c->peer->sender.conn;
-    const uint64_t limit_ns = KEEPALIVE_IDLE_PING_NS + c->config.timeout_ns;
     struct addresses *listener = c->config.listener;
-    const bool was_silent = c->is_silent;
     struct rdt_addr address;
 
-    c->is_silent = rdt_silence_ns(c->ep, conn, now_ns) > limit_ns;
-    if (!c->is_silent)
-        return;
-    if (!was_silent) {
-        log_failure("%s does not respond; TCP connections wait for it", listener->name);
-        c->lookup_ns = now_ns;
-    }
-    if (now_ns >= c->lookup_ns) {
+    peer_watch_silence(c->peer, listener->name, now_ns);
+    if (!c->peer->is_silent) {
+        c->lookup_ns = 0;
+    } else if (now_ns >= c->lookup_ns) {
         addresses_refresh(listener, c->context->epoll_fd);
         c->lookup_ns = now_ns + c->config.timeout_ns;
     } else if (!listener->is_pending && !addresses_contain(listener, &c->dialed) &&

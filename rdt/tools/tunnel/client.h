@@ -42,7 +42,6 @@ struct client {
     uint64_t outage_end_ns; /* timeout_ns after the start, or after the last connection ended */
     bool has_answer;        /* the handshake of this attempt is complete */
     bool was_ready;
-    bool is_silent;           /* it has printed that the listener does not respond */
     uint64_t lookup_ns;       /* the earliest time for the next lookup of a silent listener */
     const char *last_failure; /* it is not printed twice in a row */
     /* Set by each attempt that fails after timeout_ns.  The caller then resets the TCP connections

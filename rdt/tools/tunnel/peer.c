@@ -164,6 +164,16 @@ bool peer_add(struct peer *p, const char *service, int fd)
     return true;
 }
 
+void peer_watch_silence(struct peer *p, const char *name, uint64_t now_ns)
+{
+    const uint64_t limit_ns = KEEPALIVE_IDLE_PING_NS + p->context->connect_ns;
+    const bool was_silent = p->is_silent;
+
+    p->is_silent = rdt_silence_ns(p->sender.ep, p->sender.conn, now_ns) > limit_ns;
+    if (p->is_silent && !was_silent)
+        log_failure("%s does not respond; TCP connections wait for it", name);
+}
+
 /* The streams take turns of one frame. */
 static void send_bulk(struct peer *p)
 {

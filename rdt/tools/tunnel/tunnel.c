@@ -474,8 +474,13 @@ static uint64_t run_peers(struct tunnel *t, uint64_t now_ns)
         addresses_poll(&t->context.targets[i]);
     stream_run_orphans(&t->context);
     for (size_t i = 0; i < CLIENTS_MAX; i++) {
-        if (t->peers[i])
-            peer_run(t->peers[i], now_ns);
+        struct peer *p = t->peers[i];
+
+        if (!p)
+            continue;
+        peer_run(p, now_ns);
+        if (p->stream_count > 0 || p->is_silent)
+            peer_watch_silence(p, p->name, now_ns);
     }
     if (t->client.peer)
         peer_run(t->client.peer, now_ns);
