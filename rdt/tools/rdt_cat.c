@@ -207,6 +207,8 @@ static const char *find_conflict(const struct options *o)
 {
     if (services_use_stdio(&o->from) && (o->listen || o->to.named.count + o->from.named.count > 1))
         return "--from - cannot be combined with --listen, --to or a further --from";
+    if (services_use_stdio(&o->from) && o->no_input)
+        return "--from - cannot be combined with --no-input; redirect the input from /dev/null";
     if (is_tunnel(o) && o->plain)
         return "a tunnel always needs a key, so it cannot be combined with --plain";
     return NULL;
@@ -356,10 +358,18 @@ static void append(char text[SERVICES_TEXT_MAX], const char *separator, const ch
 static void suggest_services(const struct options *o, const struct tunnel *tunnel,
                              char text[SERVICES_TEXT_MAX])
 {
+    bool is_taken[UINT16_MAX + 1] = {false};
     char port[sizeof "65535"];
 
+    for (size_t i = 0; i < o->to.named.count; i++)
+        is_taken[tunnel_target(tunnel, i).port] = true;
     for (size_t i = 0; i < o->to.named.count; i++) {
-        snprintf(port, sizeof port, "%u", suggest_port(tunnel_target(tunnel, i).port));
+        uint16_t number = suggest_port(tunnel_target(tunnel, i).port);
+
+        while (is_taken[number])
+            number = number < UINT16_MAX ? (uint16_t)(number + 1) : FIRST_FREE_PORT;
+        is_taken[number] = true;
+        snprintf(port, sizeof port, "%u", number);
         append(text, " --from ", o->to.named.names[i]);
         append(text, o->to.named.names[i][0] ? "=" : "", port);
     }

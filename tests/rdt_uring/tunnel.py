@@ -158,6 +158,12 @@ class Quick(Case):
         self.assertEqual((program, option, int(port)), ("rdt-cat", "--from", self.target_port + 1))
         self.exchange(*self.connect(self.serve(address, option, ":0", key=key)))
 
+    def test_the_printed_command_has_a_port_for_each_service(self):
+        words = "--to", "a=127.0.0.1:5432", "--to", "b=127.0.0.2:5432", "--to", "c=5433"
+        listener = self.start("--listen", "127.0.0.1:0", *words, key=None)
+        command = pathlib.Path(self.wait_for(listener, r"cat (/proc/\S+)")[1]).read_text()
+        self.assertIn("--from a=5434 --from b=5435 --from c=5436", command)
+
     def test_the_same_command_restarts_a_listener_with_its_key(self):
         first = self.restart(self.listener())
         client = self.client(first, key=first.key)
@@ -259,6 +265,7 @@ class Quick(Case):
             ((address, "--from", 0, "--from", 0), KEY, 2, "its own name"),
             ((address, "--to", "a b=1"), KEY, 2, "letters"),
             (("-l", "127.0.0.1:0", "--from", "-"), KEY, 2, "cannot be combined"),
+            ((address, "--from", "-", "--no-input"), KEY, 2, "cannot be combined"),
             (("-l", "127.0.0.1:0", "--to", 0), KEY, 2, "1 to 65535"),
             ((address, "--from", 65536), KEY, 2, "invalid address"),
             ((address, "--from", self.target_port), KEY, 3, "in use"),
