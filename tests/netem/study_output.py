@@ -56,13 +56,13 @@ class Tables(unittest.TestCase):
 
 
 class Figure(unittest.TestCase):
-    def drawn_texts(self, found):
+    def drawn_texts(self, found, name="out"):
         """Draws it as SVG, whose texts can be read back."""
-        script = study_figure.script(found, "out").replace("pngcairo", "svg")
+        script = study_figure.script(found, name).replace("pngcairo", "svg")
         with tempfile.TemporaryDirectory() as folder:
             subprocess.run(["gnuplot"], input=script, text=True, cwd=folder, check=True)
-            self.assertEqual([path.name for path in Path(folder).iterdir()], ["out"])
-            elements = ElementTree.parse(Path(folder, "out")).findall(".//{*}text")
+            self.assertEqual([path.name for path in Path(folder).iterdir()], [name])
+            elements = ElementTree.parse(Path(folder, name)).findall(".//{*}text")
         return ["".join(element.itertext()).strip() for element in elements]
 
     def test_gnuplot_interprets_nothing(self):
@@ -72,6 +72,12 @@ class Figure(unittest.TestCase):
             drawn = self.drawn_texts(found)
             self.assertEqual(drawn.count(text), 3, drawn)
             self.assertIn(f"On node 0: {text}", drawn)
+
+    def test_the_svg_shows_xml_as_text(self):
+        for text in "</text><b>&amp;", "a&#xZ &#x41;", "x]]>y":
+            found = results({"command": text, "trace": text})
+            found.measures = {"metric": text}
+            self.assertEqual(self.drawn_texts(found, "out.svg").count(text), 3, text)
 
     def test_the_spread_is_of_the_runs_that_succeeded(self):
         rows = [{"metric": "1"}, {"metric": "2"}, {"metric": "9"}, {"metric": "50", "status": "1"}, {"metric": ""}]

@@ -20,6 +20,11 @@ def _quoted(text: str) -> str:
     return '"' + "".join(f"\\{byte:03o}" for byte in text.encode()) + '"'
 
 
+def _quoted_for_svg(text: str) -> str:
+    """gnuplot escapes < and &, except that it passes on "&#x".  XML also forbids "]]>" in a text."""
+    return _quoted(text.replace("&#x", "&#x26;#x").replace("]]>", "]]&#x3e;"))
+
+
 def _wrapped(text: str, width: int, lines_max: int, placeholder: str = "...") -> list[str]:
     lines = textwrap.wrap(printable(text), width, break_on_hyphens=False)
     if len(lines) <= lines_max:
@@ -51,7 +56,8 @@ def _missing_text(rows: list[Row], column: str) -> str:
 class _Panel:
     """Values are evenly spaced, and the named commands stand side by side at each."""
 
-    def __init__(self, results: Results, width_share: float) -> None:
+    def __init__(self, results: Results, width_share: float, is_svg: bool) -> None:
+        self._quoted = _quoted_for_svg if is_svg else _quoted
         self._groups = results.groups()
         self._values = list(dict.fromkeys(value for value, _ in self._groups))
         self._commands = list(dict.fromkeys(command for _, command in self._groups))
@@ -66,7 +72,7 @@ class _Panel:
         width = max(6, self._characters // len(self._values) - 3)
         labels = ("\n".join(_wrapped(value, width, 4)) for value in self._values)
         # A tic's label is a format.
-        return ", ".join(f"{_quoted(label.replace('%', '%%'))} {x}" for x, label in enumerate(labels))
+        return ", ".join(f"{self._quoted(label.replace('%', '%%'))} {x}" for x, label in enumerate(labels))
 
     def _layers(self, column: str) -> list[tuple[str, list[str]]]:
         """Returns the style and the data lines of each layer. A command without bars still has its legend."""
@@ -81,7 +87,7 @@ class _Panel:
                 dots += [f"{x} {number}" for number in values]
         layers = []
         for i, (command, lines) in enumerate(bars.items()):
-            title = _quoted("".join(_wrapped(command, self._characters - 16, 1)))
+            title = self._quoted("".join(_wrapped(command, self._characters - 16, 1)))
             layers.append((f'with boxes lc rgb "{_color(i, len(bars))}" title {title}', lines))
         if ranges:
             layers.append(('with vectors nohead lc rgb "black" notitle', ranges))
@@ -93,7 +99,7 @@ class _Panel:
         low, high = min([0, *values]), max([0, *values])
         script = [
             "unset label",
-            "set title " + _quoted("\n".join(_wrapped(title, self._characters, 2))),
+            "set title " + self._quoted("\n".join(_wrapped(title, self._characters, 2))),
             f"set xtics ({self._tics()}) nomirror scale 0",
             f"set xrange [-0.6:{len(self._values) - 0.4}]",
             f"set yrange [{1.08 * low}:{1.08 * high if high or low else 1}]",
@@ -135,7 +141,7 @@ def script(results: Results, file_name: str) -> str:
         width_share = 1 if is_wide else 0.5
         lines.append(f"set size {width_share},{_PANEL_HEIGHT / height}")
         lines.append(f"set origin {side / 2},{1 - (row + 1) * _PANEL_HEIGHT / height}")
-        lines += _Panel(results, width_share).draw(column, title)
+        lines += _Panel(results, width_share, is_svg).draw(column, title)
     lines += ["unset label", "unset title", "unset xlabel", "unset tics", "unset border", "unset grid"]
     for i, text in enumerate(caption):
         y = (caption_height - _MARGIN - _LINE_HEIGHT * (i + 0.5)) / height
