@@ -1,8 +1,8 @@
 # shellcheck shell=bash
 # SPDX-License-Identifier: MIT
 #
-# Cross-compiling against Debian's arm64 packages, for tools/test-aarch64 and tools/wheel.  Source it
-# after lib.sh.  No architecture is added to the system's package database.
+# Unpacking Debian's packages, and cross-compiling against those for arm64.  Source it after lib.sh.
+# No architecture is added to the system's package database.
 
 sysroot=$PWD/build/aarch64/sysroot
 libs=$sysroot/usr/lib/aarch64-linux-gnu
@@ -13,8 +13,9 @@ cross_options=(-DCMAKE_SYSTEM_NAME=Linux -DCMAKE_SYSTEM_PROCESSOR=aarch64
     -DCMAKE_EXE_LINKER_FLAGS="-Wl,-rpath-link,'$libs'"
     -DCMAKE_C_FLAGS="-isystem '$sysroot/usr/include' -isystem '$sysroot/usr/include/aarch64-linux-gnu'")
 
-# unpack_debian ARCH ROOT PACKAGE...: fills ROOT with these packages, without their dependencies,
-# unless it has them already.  ROOT/packages gets the file list and the control file of each.
+# [debian_suite=NAME] unpack_debian ARCH ROOT PACKAGE...: fills ROOT with these packages, without their
+# dependencies, unless it has them already.  ROOT/packages gets the file list and the control file of
+# each.  They come from this machine's sources, or from that release of Debian.
 unpack_debian() {
     local debian_arch=$1 root=$2 state=$PWD/build/apt-$1 deb name link
     local apt=(apt-get -qq -o "APT::Architecture=$debian_arch" -o "APT::Architectures=$debian_arch"
@@ -25,6 +26,10 @@ unpack_debian() {
     rm -rf "$root" "$state"/*.deb
     mkdir -p "$state/lists/partial" "$root/packages" "$root"/{usr/,}lib
     touch "$state/status"
+    if [ -n "${debian_suite:-}" ]; then
+        echo "deb http://deb.debian.org/debian $debian_suite main" >"$state/sources.list"
+        apt+=(-o "Dir::Etc::SourceList=$state/sources.list" -o Dir::Etc::SourceParts=/dev/null)
+    fi
     "${apt[@]}" update
     (cd "$state" && "${apt[@]}" download "$@")
     for deb in "$state"/*.deb; do
@@ -40,6 +45,12 @@ unpack_debian() {
         ln -sfnr "$root$(readlink "$link")" "$link"
     done
     echo "$*" >"$root/packages/names"
+}
+
+# unpack_ipsec_mb ROOT: the intel-ipsec-mb of the x86-64 wheel.  conda-forge has none, and Debian 12's
+# has no AES-GCM for CPUs with VAES but without AVX-512.  Debian 13's needs only glibc 2.14.
+unpack_ipsec_mb() {
+    debian_suite=trixie unpack_debian amd64 "$1" libipsec-mb{2,-dev}
 }
 
 unpack_sysroot() {

@@ -59,7 +59,7 @@ def conda_x86_64(sysroot: Path) -> Target:
     glibc = set(os.listdir(TOOLCHAIN / triplet / "sysroot/lib64"))
     platform = "manylinux_2_28_x86_64"
     return Target(triplet, platform, platform, TOOLCHAIN, sysroot, sysroot / "usr/lib/x86_64-linux-gnu",
-                  lib / "libopenblas.a", glibc, loaded=("libIPSec_MB.so.1",))
+                  lib / "libopenblas.a", glibc, loaded=("libIPSec_MB.so.2",))
 
 
 def debian_aarch64(sysroot: Path, prefix: Path) -> Target:

@@ -11,7 +11,7 @@ import notice
 
 COMMON_TEXTS = Path("/usr/share/common-licenses")
 ORIGIN = """\
-The following are Debian 12's builds. Each source package holds the original source, and the patches and build
+The following are Debian's builds. Each source package holds the original source, and the patches and build
 scripts that were applied to it."""
 
 

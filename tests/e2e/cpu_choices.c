@@ -19,7 +19,7 @@ WIDELY_VECTORISED static void cloned_function(const char *isa)
     printf("nn=%s\n", isa);
 }
 
-/* The library for AES chooses its own code, and so does a key.  Both run some of it at once. */
+/* The library for AES chooses its own code.  Opening it and expanding a key run some of that. */
 static void open_key(void)
 {
     static _Alignas(64) uint8_t memory[GCM_BYTES];

@@ -8,6 +8,7 @@ weights with.
 With --arch aarch64, the root holds Debian 12's arm64 glibc and Python instead, which run under qemu-user. That needs
 Linux 6.7, and downloads PyTorch with its CUDA libraries into build/aarch64.
 """
+import ctypes
 import json
 import os
 import pty
@@ -29,6 +30,7 @@ AARCH64 = sys.argv[1:3] == ["--arch", "aarch64"]
 ARGUMENTS = sys.argv[3 if AARCH64 else 1:]
 TIMEOUT = 1800
 NOBODY = 65534
+AES128_GCM = 4  # in enum rdt_cipher
 # PyTorch needs the user's name, and the root has no /etc/passwd.
 ENVIRONMENT = {"PATH": "/home/env/bin", "HOME": "/home", "USER": "nobody", "GRADWIRE_BIND": "127.0.0.1:0"}
 if AARCH64:
@@ -64,6 +66,18 @@ with gradwire.Group(rank, 2, "127.0.0.1:7200") as group:
     group.all_reduce(values)
 assert (values == numpy.arange(100_000) * 3).all()
 assert rank == 1 or os.wait()[1] == 0
+"""
+CIPHER = """
+import gradwire, os, pathlib
+key = pathlib.Path("cipher.key")
+key.touch(0o600)
+key.write_text(os.urandom(32).hex())
+with gradwire.rdt.Listener("127.0.0.1:0", key_file=key) as listener:
+    with gradwire.rdt.Endpoint.connect(listener.address, key_file=key) as client:
+        client.send(bytes(100_000))
+        server = listener.accept(10)
+        assert server.recv() == bytes(100_000)
+        print(client.stats()["cipher"])
 """
 AUTOLOAD = """
 import os, torch, torch.distributed as dist
@@ -181,6 +195,15 @@ class Wheel(unittest.TestCase):
         program = self.home / "blas_on_zen4"
         subprocess.run(["cc", SOURCE / "tests/packaging/blas_on_zen4.c", "-ldl", "-o", program], check=True)
         subprocess.run([program, library], env={}, check=True, timeout=TIMEOUT / 3)
+
+    @unittest.skipIf(AARCH64, "intel-ipsec-mb is for x86-64")
+    def test_it_encrypts_with_a_library_that_has_a_kernel_for_zen3(self):
+        """Without its library, librdt would fall back to libsodium's AES-256-GCM, and report nothing."""
+        (path,) = self.home.glob("env/lib/python3.*/site-packages/gradwire/lib/libIPSec_MB-gradwire.so.*")
+        library = ctypes.CDLL(path)
+        for function in ("pre", "enc", "dec"):
+            self.assertTrue(hasattr(library, f"aes_gcm_{function}_128_vaes_avx2"), function)
+        self.assertEqual(int(self.call("python", "-c", CIPHER)), AES128_GCM)
 
     def test_it_finds_the_nearest_rows(self):
         shutil.copy(SOURCE / "tests/python/installed_nearest.py", self.home)

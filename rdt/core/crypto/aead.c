@@ -2,9 +2,7 @@
 #include "aead.h"
 
 #include "../util/bytes.h"
-#include "../util/cpu.h"
 #include "gcm.h"
-#include "vaes.h"
 
 #include <assert.h>
 #include <sodium.h>
@@ -14,33 +12,15 @@ enum { NONCE_BYTES = 12, COUNTER_AT = 4, AES128_KEY = 16 };
 
 static_assert(sizeof(crypto_aead_aes256gcm_state) <= AEAD_SCHEDULE, "the expanded key fits");
 
-struct gcm_calls {
-    void (*expand_key)(struct aead *aead);
-    void (*encrypt)(const struct aead *aead, const uint8_t *iv, const struct aead_message *message);
-    bool (*decrypt)(const struct aead *aead, const uint8_t *iv, const struct aead_message *message);
-};
-
-static struct gcm_calls gcm_calls_of(const struct aead *aead)
-{
-#ifdef CPU_X86
-    if (aead->uses_vaes)
-        return (struct gcm_calls){vaes_expand_key, vaes_encrypt, vaes_decrypt};
-#endif
-    assert(!aead->uses_vaes);
-    return (struct gcm_calls){gcm_expand_key, gcm_encrypt, gcm_decrypt};
-}
-
 void aead_init(struct aead *aead, enum rdt_cipher cipher, struct gcm *gcm,
                const uint8_t key[AEAD_KEY])
 {
     assert(gcm || cipher != RDT_CIPHER_AES128_GCM);
     aead->cipher = cipher;
     aead->gcm = cipher == RDT_CIPHER_CHACHA20_POLY1305 ? NULL : gcm;
-    aead->uses_vaes =
-        cipher == RDT_CIPHER_AES128_GCM && cpu_has_vaes() && cpu_best_set() == SET_AVX2;
     memcpy(aead->key, key, AEAD_KEY);
     if (aead->gcm)
-        gcm_calls_of(aead).expand_key(aead);
+        gcm_expand_key(aead);
     else if (cipher == RDT_CIPHER_AES256_GCM)
         crypto_aead_aes256gcm_beforenm((void *)aead->schedule, key);
 }
@@ -70,7 +50,7 @@ void aead_seal(const struct aead *aead, uint64_t nonce, const struct aead_messag
 
     encode_nonce(aead, nonce, iv);
     if (aead->gcm) {
-        gcm_calls_of(aead).encrypt(aead, iv, message);
+        gcm_encrypt(aead, iv, message);
         return;
     }
     if (aead->cipher == RDT_CIPHER_AES256_GCM) {
@@ -91,7 +71,7 @@ bool aead_open(const struct aead *aead, uint64_t nonce, const struct aead_messag
 
     encode_nonce(aead, nonce, iv);
     if (aead->gcm) {
-        if (gcm_calls_of(aead).decrypt(aead, iv, message))
+        if (gcm_decrypt(aead, iv, message))
             return true;
         /* The text of a forgery reveals the key stream of the packet with the same nonce. */
         sodium_memzero(message->text, message->text_len);

@@ -17,7 +17,6 @@ struct gcm;
 
 struct aead {
     enum rdt_cipher cipher;
-    bool uses_vaes;  /* vaes.h takes the place of the library */
     struct gcm *gcm; /* NULL: libsodium computes it */
     uint8_t key[AEAD_KEY];
     _Alignas(64) uint8_t schedule[AEAD_SCHEDULE]; /* AES-GCM only */

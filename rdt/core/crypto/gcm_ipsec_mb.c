@@ -21,11 +21,19 @@ struct gcm {
     IMB_MGR manager; /* The library keeps more of its state after this. */
 };
 
+/* AES-128-GCM for one instruction set. */
+struct kernel {
+    aes_gcm_pre_t expand_key;
+    aes_gcm_enc_dec_t encrypt, decrypt;
+};
+
 struct library {
     unsigned (*version)(void);
     size_t (*manager_bytes)(void);
     IMB_MGR *(*place_manager)(void *memory, uint64_t flags, unsigned reset);
     void (*init_manager)(IMB_MGR *manager, IMB_ARCH *arch);
+    bool has_vaes_avx2; /* from version 1.5 */
+    struct kernel vaes_avx2;
 };
 
 /* Both are constant after the constructor. */
@@ -52,6 +60,9 @@ static bool load(struct library *out)
         !find(handle, "imb_set_pointers_mb_mgr", &out->place_manager) ||
         !find(handle, "init_mb_mgr_auto", &out->init_manager))
         return false;
+    out->has_vaes_avx2 = find(handle, "aes_gcm_pre_128_vaes_avx2", &out->vaes_avx2.expand_key) &&
+                         find(handle, "aes_gcm_enc_128_vaes_avx2", &out->vaes_avx2.encrypt) &&
+                         find(handle, "aes_gcm_dec_128_vaes_avx2", &out->vaes_avx2.decrypt);
     /* The structs change between minor versions that share a SONAME. */
     return out->version() >> PATCH_LEVEL_BITS == IMB_VERSION_NUM >> PATCH_LEVEL_BITS &&
            sizeof(struct gcm_key_data) <= AEAD_SCHEDULE && out->manager_bytes() <= GCM_BYTES;
@@ -64,6 +75,19 @@ __attribute__((constructor(101))) static void load_at_start(void)
     is_loaded = !cpu_has_disabled_registers() && load(&library);
 }
 
+/* The library chooses one instruction set for all of its algorithms, and the set with this kernel
+ * needs GFNI, which Zen 3 lacks.  The kernel itself does not use GFNI. */
+static void prefer_vaes_avx2(IMB_MGR *manager)
+{
+    const uint64_t needed = IMB_FEATURE_VAES | IMB_FEATURE_VPCLMULQDQ;
+
+    if (!library.has_vaes_avx2 || (manager->features & needed) != needed)
+        return;
+    manager->gcm128_pre = library.vaes_avx2.expand_key;
+    manager->gcm128_enc = library.vaes_avx2.encrypt;
+    manager->gcm128_dec = library.vaes_avx2.decrypt;
+}
+
 struct gcm *gcm_open(void *memory)
 {
     const bool is_usable = is_loaded && crypto_aead_aes256gcm_is_available();
@@ -73,6 +97,8 @@ struct gcm *gcm_open(void *memory)
     if (!manager)
         return NULL;
     library.init_manager(manager, &arch);
+    if (arch == IMB_ARCH_AVX2)
+        prefer_vaes_avx2(manager);
     return arch >= IMB_ARCH_SSE && manager->imb_errno == 0 ? memory : NULL;
 }
 
@@ -94,6 +120,13 @@ void gcm_expand_key(struct aead *aead)
         IMB_AES256_GCM_PRE(&aead->gcm->manager, aead->key, (void *)aead->schedule);
 }
 
+/* The VAES kernel of version 2.0 returns without this, which slows the SSE code that
+ * follows on Intel's CPUs. */
+__attribute__((target("avx"))) static void clear_upper_halves(void)
+{
+    __builtin_ia32_vzeroupper();
+}
+
 static void transform(aes_gcm_enc_dec_t function, const struct aead *aead, const uint8_t *iv,
                       const struct aead_message *message, uint8_t *tag)
 {
@@ -101,6 +134,8 @@ static void transform(aes_gcm_enc_dec_t function, const struct aead *aead, const
 
     function((const void *)aead->schedule, &context, message->text, message->text,
              message->text_len, iv, message->associated, message->associated_len, tag, AEAD_TAG);
+    if (aead->gcm->manager.used_arch == IMB_ARCH_AVX2)
+        clear_upper_halves();
 }
 
 void gcm_encrypt(const struct aead *aead, const uint8_t *iv, const struct aead_message *message)

@@ -36,29 +36,6 @@ enum instruction_set cpu_best_set(void)
     return (enum instruction_set)set;
 }
 
-static bool read_has_vaes(void)
-{
-#ifdef CPU_X86
-    const unsigned narrow = bit_AES | bit_PCLMUL;
-    const unsigned wide = bit_VAES | bit_VPCLMULQDQ;
-    unsigned eax, ebx, ecx, edx;
-
-    if (cpu_best_set() >= SET_AVX2 && __get_cpuid(BASIC_LEAF, &eax, &ebx, &ecx, &edx) &&
-        (ecx & narrow) == narrow && __get_cpuid_count(EXTENDED_LEAF, 0, &eax, &ebx, &ecx, &edx))
-        return (ecx & wide) == wide;
-#endif
-    return false;
-}
-
-bool cpu_has_vaes(void)
-{
-    static _Atomic int has_vaes = -1;
-
-    if (has_vaes < 0)
-        has_vaes = read_has_vaes();
-    return has_vaes;
-}
-
 bool cpu_has_disabled_registers(void)
 {
     unsigned enabled = 0, reported = 0; /* as bits of XCR0 */

@@ -17,9 +17,6 @@ enum instruction_set {
 
 enum instruction_set cpu_best_set(void);
 
-/* Whether AES and carry-less multiplication work on vectors of 256 bits.  false without CPU_X86. */
-bool cpu_has_vaes(void);
-
 /* Whether the CPU reports AVX or AVX-512, although the operating system has not enabled it. */
 bool cpu_has_disabled_registers(void);
 
