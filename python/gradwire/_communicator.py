@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: MIT
 """A libgradwire group on raw memory. Owns the C handles, and keeps buffers alive while C uses them."""
-import atexit
 import collections
 import contextlib
 import ctypes
@@ -328,8 +327,7 @@ class Communicator:
                 self.after_close()
 
 
-@atexit.register
-def _close_all() -> None:
+def close_all() -> None:
     with contextlib.ExitStack() as closings:  # Ctrl-C in one must not leave the others to the library's exit handler.
         for communicator in list(_open):
             closings.callback(communicator.close)

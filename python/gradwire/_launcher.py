@@ -5,14 +5,12 @@ The coordinator's program reads the ranks from the environment. But variables ar
 this one show whether a launcher has set them for this command.
 """
 
-import json
 import os
 import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from ._coordinator import call
 from ._terminal import log
 
 _TORCHRUN, _ACCELERATE = "TORCHELASTIC_RUN_ID", "ACCELERATE_DYNAMO_BACKEND"  # Each always sets its variable.
@@ -100,6 +98,10 @@ def is_second_rank() -> bool:
 
 def find_launcher(scratch: Path) -> dict[str, Any] | None:
     """Returns the rank, size, hosts of rank 0, port and job, or None if no launcher has started this command."""
+    import json  # Every command imports this module, but few need these.
+
+    from ._coordinator import call
+
     if launcher_name() == _SRUN and (task := _lone_slurm_task()):
         log(
             f"this is {task} of a Slurm job, so no other rank can come, and the command runs alone. To use all "

@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: MIT
-"""The commands that `gradwire` passes to gradwire-coordinator, which alone defines and checks their options."""
+"""The commands that `gradwire` passes to gradwire-coordinator, which alone defines and checks their options.
+
+Each of them waits for this module's imports, so the functions that need further modules import those themselves.
+"""
 
 import argparse
-import json
 import os
 import re
-import subprocess
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -46,6 +47,8 @@ def become_coordinator(words: Sequence[str]) -> NoReturn:
 
 def _is_builtin_model(path: Path) -> bool:
     """A fine-tuned model is never a single file. Its config.json, if it has one, has no section `model`."""
+    import json
+
     if path.suffix == ".safetensors" and os.path.isfile(path):
         return True
     if all(os.path.isfile(path / name) for name in ("run.jsonl", "events.log")):
@@ -82,6 +85,8 @@ def _concerns(section: str, name: str) -> bool:
 
 
 def _print_help(name: str) -> None:
+    import subprocess
+
     text = subprocess.run([program("coordinator"), "--help"], stdout=subprocess.PIPE, text=True, check=True).stdout
     sections = text.strip().split("\n\n")
     commands = next(section for section in sections if section.startswith("Commands:"))
@@ -126,6 +131,8 @@ def warn_of_duplicate_jobs(words: Sequence[str]) -> None:
         f"for one job on all ranks, use `gradwire launch {job}`"
     )
     if "--json" in words:
+        import json
+
         write(json.dumps({"note": warning}) + "\n")
     else:
         log(warning)
