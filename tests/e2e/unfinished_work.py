@@ -61,6 +61,12 @@ class Job(Files):
         (self.partial / "scratch").rmdir()
         return self.recorded()
 
+    def store_all_tiles_unpacked(self) -> int:
+        """Leaves the row-major layout of a .npy result. Packed tiles were copied there before the job failed."""
+        tiles = self.store_all_tiles()
+        (self.partial / "tiles").unlink(missing_ok=True)
+        return tiles
+
     def tiles_file(self) -> Path:
         return next(path for name in ("matches", "tiles", "sums", "result") if (path := self.partial / name).exists())
 
@@ -96,7 +102,7 @@ def damages(job: Job, tiles: int) -> Iterator[tuple[Callable[[], object], range]
 def check_damage(kinds: str, *, is_packed: bool = False) -> None:
     for kind in kinds.split():
         with Job(kind) as job:
-            tiles = job.store_all_tiles()
+            tiles = job.store_all_tiles() if is_packed else job.store_all_tiles_unpacked()
             assert tiles > 2 and (not is_packed or job.tiles_file().name == "tiles"), (kind, tiles)
             if is_packed:
                 (job.partial / "result").unlink()  # It is a complete copy, which would replace missing tiles.
@@ -110,7 +116,7 @@ def check_damage(kinds: str, *, is_packed: bool = False) -> None:
 def damaged_while_running() -> None:
     for kind in ("gram", "sums", "add"):
         with Job(kind) as job:
-            tiles = job.store_all_tiles()
+            tiles = job.store_all_tiles_unpacked()
             overwrite(job.journal, HEAD_LEN + 9, b"AAAA")  # The run then waits for a node to repeat this tile.
             run = job.coordinator(*f"{job.words} -o c.csv --listen 127.0.0.1:0".split())
             port = wait_for(run, r"listening at 127.0.0.1:(\d+)\D")[1]
@@ -133,8 +139,9 @@ def damaged_searches() -> None:
 
 
 def damaged_packed_tiles() -> None:
+    check_damage("product", is_packed=True)  # A CSV result needs no share for that.
     imitate_share()
-    check_damage("product gram", is_packed=True)
+    check_damage("gram", is_packed=True)
 
 
 def read_errors() -> None:

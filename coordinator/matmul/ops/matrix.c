@@ -72,14 +72,16 @@ static uint64_t disk_len(const struct stored_product *product)
 }
 
 /* Packed tiles are a second copy of C.  Without space for that, slow writes are better than none.
- */
+ * On a local disk they only save system calls, which is worth the space beside the larger CSV. */
 static bool should_pack(const struct stored_product *product)
 {
     struct result_files packed = product->files;
+    const bool is_on_share = nn_share_of(product->dir->fd) != NN_SHARE_NONE;
+    const bool prints_tiles =
+        output_file_is_csv(product->dir) && tiling_segments(&packed.block, packed.tiling) == 1;
 
     packed.is_packed = true;
-    return nn_share_of(product->dir->fd) != NN_SHARE_NONE &&
-           result_files_have_short_rows(&packed) &&
+    return (is_on_share || prints_tiles) && result_files_have_short_rows(&packed) &&
            stored_product_has_room(product, result_files_len(&packed));
 }
 
