@@ -495,7 +495,8 @@ static int open_dispatcher(struct dispatch_loop *loop)
                                                              : !is_service;
     if (loop->config.shares_kernel)
         text_format(config.welcome.kernel, sizeof config.welcome.kernel, "%s", nn_blas_kernel());
-    if (tile_fingerprint(&config.fingerprint) < 0)
+    /* It takes milliseconds, and is only compared with those of nodes. */
+    if (!loop->remote.in_process && tile_fingerprint(&config.fingerprint) < 0)
         return NN_ENOMEM;
     return dispatcher_open(&loop->dispatcher, &config);
 }
