@@ -138,7 +138,7 @@ enum number_form nn_number_long(const char *at, size_t len, char decimal, double
 
 enum number_form nn_number_form(const char *at, size_t len, char decimal)
 {
-    const size_t sign_len = len > 0 && at[0] == '-', rest = len - sign_len;
+    const size_t sign_len = minus_len(at, len), rest = len - sign_len;
     double value;
 
     if (rest > BYTES_AT_ONCE && rest <= NUMBER_DIGITS_MAX)

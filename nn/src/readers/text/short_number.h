@@ -75,19 +75,25 @@ static inline enum number_form unsigned_number(const char *at, size_t len, char 
     return form_with_mark(at[0], whole, fraction);
 }
 
+/* 1 if the text begins with a minus sign, or else 0.  This takes the borrow of a subtraction,
+ * because GCC turns a comparison into a branch, which mixed signs make unpredictable. */
+static inline size_t minus_len(const char *at, size_t len)
+{
+    return len > 0 ? (((uint64_t)(unsigned char)at[0] ^ '-') - 1) >> 63 : 0;
+}
+
 /* NUMBER_NONE: only nn_cell_number can tell. */
 static inline enum number_form short_number(const char *at, size_t len, char decimal, double *out)
 {
     static const double signs[2] = {1, -1};
-    const bool is_negative = len > 0 && at[0] == '-';
+    const size_t sign_len = minus_len(at, len);
     double size;
 
-    if (len == is_negative)
+    if (len == sign_len)
         return NUMBER_NONE;
-    const enum number_form form =
-        unsigned_number(at + is_negative, len - is_negative, decimal, &size);
+    const enum number_form form = unsigned_number(at + sign_len, len - sign_len, decimal, &size);
     if (form != NUMBER_NONE)
-        *out = signs[is_negative] * size;
+        *out = signs[sign_len] * size;
     return form;
 }
 
