@@ -125,6 +125,7 @@ add_library(coordinator_run STATIC start_node_script.c
   run/ending.c run/result.c run/resume.c run/session.c run/training.c
   serve/dispatch_budget.c serve/dispatch_loop.c inference/dataset_outputs.c inference/prediction.c
   inference/loaded_model.c inference/prediction_array.c inference/prediction_device.c inference/probabilities.c
+  inference/score.c inference/score_targets.c
   run/advice.c run/auto_switch.c run/cards.c run/closing.c run/safeguards.c
   matmul/advice.c matmul/failure.c matmul/input_file.c matmul/journal_writer.c matmul/matmul.c matmul/operands.c
   matmul/earlier_work.c matmul/input_hasher.c matmul/match_files.c matmul/match_formats.c matmul/output_file.c
@@ -158,7 +159,7 @@ target_link_libraries(coordinator_serve PUBLIC coordinator_dashboard coordinator
   PRIVATE gradwire_options PkgConfig::JANSSON)
 
 add_library(coordinator_cmd STATIC cmd/command.c cmd/list.c cmd/init_arrays.c cmd/init_columns.c cmd/init_photos.c
-  cmd/eval.c cmd/eval_targets.c cmd/group.c cmd/init.c cmd/init_config.c cmd/keygen.c cmd/launch.c
+  cmd/eval.c cmd/group.c cmd/init.c cmd/init_config.c cmd/keygen.c cmd/launch.c
   cmd/matmul.c cmd/operate.c cmd/plan.c cmd/predict.c cmd/serve.c cmd/train.c cmd/verify.c
   cmd/explain.c cmd/explain_document.c cmd/explain_print.c cmd/explain_replay.c cmd/explain_settings.c
   cmd/describe.c cmd/eval_data.c cmd/explain_training.c cmd/init_pretrained.c cmd/init_commands.c cmd/init_list.c cmd/init_remedies.c)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include <coordinator/cmd/eval_targets.h>
+#include <coordinator/inference/score_targets.h>
 
 #include <cluster/util/json_writer.h>
 #include <cluster/util/text.h>
@@ -49,11 +49,11 @@ static void write_figure(struct json_writer *json, const struct errors *errors, 
     json_write_close(json, JSON_AS_ARRAY);
 }
 
-static void print_json(const struct errors *errors)
+static void print_json(const struct errors *errors, FILE *file)
 {
     struct json_writer json;
 
-    json_write_begin(&json, stdout, JSON_LAYOUT_SPACED);
+    json_write_begin(&json, file, JSON_LAYOUT_SPACED);
     if (errors->has_accuracy) {
         json_write_fixed(&json, "test_accuracy", (double)errors->correct / (double)errors->samples,
                          6);
@@ -104,10 +104,11 @@ static void print_table(const struct setup *setup, const struct errors *errors)
     }
 }
 
-int eval_targets(const struct setup *setup, const float *outputs, double loss, bool json)
+int score_targets_print(const struct setup *setup, const struct nn_dataset *data,
+                        const float *outputs, double loss, FILE *json)
 {
     struct errors errors = {.outputs = nn_model_outputs(setup->model),
-                            .samples = nn_dataset_count(setup->test),
+                            .samples = nn_dataset_count(data),
                             .loss = loss,
                             .has_accuracy = setup->has_accuracy};
     float *targets = nn_floats(errors.outputs);
@@ -115,12 +116,12 @@ int eval_targets(const struct setup *setup, const float *outputs, double loss, b
     errors.figures = calloc(errors.outputs, sizeof *errors.figures);
     if (targets && errors.figures) {
         for (uint64_t id = 0; id < errors.samples; id++) {
-            nn_dataset_gather_targets(setup->test, &id, 1, targets);
+            nn_dataset_gather_targets(data, &id, 1, targets);
             nn_schema_restore_truth(setup->schema, targets, errors.outputs);
             add_sample(&errors, outputs + (size_t)id * errors.outputs, targets);
         }
         if (json)
-            print_json(&errors);
+            print_json(&errors, json);
         else
             print_table(setup, &errors);
     }
