@@ -144,6 +144,8 @@ LAYERS = {
     # What the Python package computes in the caller's process.
     "python/native/":             ({"cluster/", "blocks/", "nn/include/"}, ANY),
     "python/native/predict.c":    ({"python/native/", "cluster/", "coordinator/", "nn/include/"}, ANY),
+    "python/native/evaluate.c":   ({"python/native/", "cluster/", "coordinator/", "nn/include/"}, ANY),
+    "python/native/evaluate.h":   ({"python/native/"},                   ANY),
     "python/native/cards.c":      ({"python/native/", "train/", "nn/include/"}, ANY),
     "python/native/model.c":      ({"python/native/", "cluster/", "coordinator/"}, ANY),
     "python/native/model.h":      ({"python/native/", "coordinator/"},   ANY),

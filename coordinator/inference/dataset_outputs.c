@@ -104,6 +104,8 @@ static bool run_batch(struct run *run, uint64_t done, uint32_t thread)
         run->has_changed_file = true;
     if (!samples || !compute(run, &block, samples, outputs))
         return false;
+    if (pass->is_raw)
+        return pass->receive(pass->context, first, block.m, outputs);
     if (run->restores_targets)
         nn_schema_restore_rows(pass->setup->schema, outputs, block.m, block.n);
     /* Standardizing a huge value can overflow, and a ReLU might hide that. */

@@ -22,6 +22,7 @@ struct dataset_pass {
     const struct nn_dataset *data;
     uint64_t first;     /* sample */
     struct block block; /* of the model, for the samples from there on */
+    bool is_raw;        /* the outputs stay in the model's units, and need not be finite */
     dataset_outputs_fn *receive;
     void *context;
 };

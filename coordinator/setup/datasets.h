@@ -23,6 +23,12 @@ int datasets_fail(struct nn_error *error, const char *key, const char *text);
  * -1. */
 int datasets_list_bad_images(const struct config *config, const struct nn_error *error);
 
+/* Fills setup->test from data.test, with setup->schema. */
+int datasets_load_test(struct setup *setup, struct nn_data_options options, struct nn_error *error);
+
+/* Returns 0, or as setup_fail if setup->test is too large to evaluate. */
+int datasets_check_test_size(struct setup *setup);
+
 enum { DATASETS_PATH_MAX = 2 * CONFIG_PATH_MAX };
 
 /* The path of `name` in the directory of the file `neighbour`.  Returns `out`. */

@@ -43,7 +43,7 @@ def write_config(directory: Path, config: Json) -> Path:
     return path
 
 
-def failure(exit_code: int, stderr: str, scratch: Iterable[Path] = ()) -> Error:
+def failure(exit_code: int, stderr: str, scratch: Iterable[FilePath] = ()) -> Error:
     message = reword(stderr, scratch).strip()
     if exit_code < 0 or not message:
         message = f"gradwire-coordinator ended with status {exit_code}\n{message}".strip()

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Describes arrays and files as the `data.train` or `data.test` section of a configuration."""
 import os
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeAlias
 
@@ -8,11 +9,12 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 from ._coordinator import FilePath, Json
-from ._messages import reword
+from ._messages import argument_of
 from ._paths import absolute
 from .errors import InputError
 
 Data: TypeAlias = ArrayLike | FilePath
+Save: TypeAlias = Callable[[str, NDArray[Any]], object]
 _PATH_KEYS = ("images", "labels", "targets", "table", "folder", "image_root")
 
 
@@ -26,12 +28,12 @@ def as_array(data: Data, name: str) -> NDArray[Any]:
     return array
 
 
-def as_file(data: Data, path: Path) -> str:
+def as_file(data: Data, path: str, save: Save) -> str:
     """Saves an array as `path`. A file stays where it is."""
     if isinstance(data, str | os.PathLike):
         return absolute(data)
-    np.save(path, as_array(data, reword(str(path), [path.parent])))
-    return str(path)
+    save(path, as_array(data, argument_of(os.path.basename(path))))
+    return path
 
 
 def loss_name(loss: str | Json) -> str:
@@ -48,9 +50,9 @@ def has_classes(loss: str | Json, y: Data | None) -> bool:
     return name == "cross_entropy"
 
 
-def section(x: Data, y: Data | None, classes: bool, prefix: str) -> Json:
+def section(x: Data, y: Data | None, classes: bool, prefix: str, save: Save = np.save) -> Json:
     """Arrays are saved in files whose names begin with `prefix`."""
-    samples, answer = as_file(x, Path(f"{prefix}x.npy")), "label" if classes else "target"
+    samples, answer = as_file(x, f"{prefix}x.npy", save), "label" if classes else "target"
     if os.path.isdir(samples):
         if y is not None:
             raise InputError(f"{samples}: an image folder takes its labels from its subfolders; omit y")
@@ -62,7 +64,7 @@ def section(x: Data, y: Data | None, classes: bool, prefix: str) -> Json:
         return {"table": samples, answer: y or "last"}
     if y is None:
         raise InputError(f"y is missing; expected one {answer} for each sample")
-    return {"images": samples, f"{answer}s": as_file(y, Path(f"{prefix}y.npy"))}
+    return {"images": samples, f"{answer}s": as_file(y, f"{prefix}y.npy", save)}
 
 
 def moved_files(data: Json, directory: Path) -> list[str]:

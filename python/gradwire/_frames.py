@@ -272,11 +272,14 @@ class Frame:
         numbers = [column if exact_bytes(column) else None for column in self.columns]
         return numbers, [column for column, values in zip(self.columns, numbers, strict=True) if values is None]
 
-    def write(self, path: Path) -> str:
+    def write_to(self, file: BinaryIO) -> None:
         numbers, others = self.divided()
+        write_frame(file, self.names, self.rows, numbers, lambda: _write_text(file, others), self.answer_count,
+                    self.categorical)
+
+    def write(self, path: Path) -> str:
         with open(path, "wb") as file:
-            write_frame(file, self.names, self.rows, numbers, lambda: _write_text(file, others), self.answer_count,
-                        self.categorical)
+            self.write_to(file)
         return str(path)
 
 

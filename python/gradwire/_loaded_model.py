@@ -1,16 +1,17 @@
 # SPDX-License-Identifier: MIT
-"""A model that is ready to predict in this process. python/native/predict.h describes the C functions."""
+"""A model that is ready in this process. python/native/predict.h and evaluate.h describe the C functions."""
 
 import contextlib
 import ctypes
+import enum
 import functools
+import json
 import os
 import resource
 import weakref
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
-from ctypes import POINTER, byref, c_bool, c_char_p, c_size_t, c_uint32, c_uint64, c_void_p
-from pathlib import Path
+from ctypes import POINTER, byref, c_bool, c_char_p, c_int, c_size_t, c_uint32, c_uint64, c_void_p
 from typing import Any
 
 import numpy as np
@@ -18,25 +19,29 @@ from numpy.typing import NDArray
 
 from . import _cards
 from ._coordinator import FilePath, Json, failure, to_json
-from ._daemon_call import DaemonCall
 from ._frames import FILE, FrameParts
 from ._memory_file import memory_file
 from ._messages import reword
 from ._native import library
 from ._owned import cpu_group_number
 from ._sample_file import SampleFile
+from ._test_set import DIRECTORY, TestSet, npy_header
 from ._thread_limit import thread_limit
 from ._waiting import call_interruptibly
 from ._warnings import warn_caller, warning_in
 from .errors import Error
 
 _Report = ctypes.c_char * (16 << 10)  # COMPUTE_REPORT_MAX
-_DIRECTORY = Path("/model")  # It does not exist. `reword` knows the files of a model by their names in a directory.
-_NPY_START = b"\x93NUMPY\1\0"
+_Receive = ctypes.CFUNCTYPE(None, c_char_p)
+_SHORT_LOAD_LEN = 1 << 20  # bytes in memory that are loaded long before Ctrl-C must have its effect
+
+
+class Result(enum.IntEnum):
+    ANSWERS, SCORES, OUTPUTS = range(3)
 
 
 class _Shape(ctypes.Structure):
-    _fields_ = [("answer_count", c_size_t), ("score_count", c_size_t), ("has_classes", c_bool)]
+    _fields_ = [("counts", c_size_t * len(Result)), ("has_classes", c_bool)]
 
 
 class _Numbers(ctypes.Structure):
@@ -74,9 +79,9 @@ class _Samples(ctypes.Structure):
         ("cpu_group", c_uint32),
         ("may_wait_for_card", c_bool),
     ]
-    in_use: Future[None] | None = None  # by a call on a card, which goes on after Ctrl-C
+    in_use: Future[None] | None = None  # by a call in a thread, which goes on after Ctrl-C
 
-    def use_on_card(self, call: Callable[[], int]) -> int:
+    def use_in_thread(self, call: Callable[[], int]) -> int:
         in_use = self.in_use = Future()
 
         def run() -> int:
@@ -102,7 +107,8 @@ def _api() -> ctypes.CDLL:
     api.gradwire_compute_device_require.argtypes = c_void_p, c_void_p, c_char_p
     api.gradwire_compute_samples_open.argtypes = samples, c_void_p, POINTER(_Input), c_char_p
     api.gradwire_compute_samples_close.argtypes = (samples,)
-    api.gradwire_compute_predict.argtypes = c_void_p, samples, c_void_p, c_bool, c_char_p
+    api.gradwire_compute_predict.argtypes = c_void_p, samples, c_void_p, c_int, c_char_p
+    api.gradwire_compute_evaluate.argtypes = c_void_p, samples, c_void_p, _Receive, c_char_p
     api.gradwire_compute_model_free.restype = api.gradwire_compute_samples_close.restype = None
     api.gradwire_compute_device_free.restype = None
     return api
@@ -123,15 +129,12 @@ def _notes(code: int, report: bytes) -> list[str]:
     """Raises the error instead if the call has failed."""
     text = report.decode(errors="replace")
     if code != 0:
-        raise failure(code, text, [_DIRECTORY])
-    return [reword(note, [_DIRECTORY]) for note in text.splitlines()]
+        raise failure(code, text, [DIRECTORY])
+    return [reword(note, [DIRECTORY]) for note in text.splitlines()]
 
 
 def _array_input(array: NDArray[Any]) -> _Input:
-    fields = (
-        f"{{'descr': {array.dtype.str!r}, 'fortran_order': {not array.flags.c_contiguous}, 'shape': {array.shape}}}"
-    )
-    head = _NPY_START + len(fields).to_bytes(2, "little") + fields.encode()
+    head = npy_header(array)
     return _Input(b"x", head, len(head), array.ctypes.data, array.nbytes)
 
 
@@ -163,7 +166,7 @@ def _close_later(samples: _Samples, _borrowed: object, _call: object) -> None:
 def _with_usual_names(report: bytes, config_path: bytes, weights_path: bytes | None = None) -> bytes:
     for path, name in (config_path, "config.json"), (weights_path, "model.safetensors"):
         if path:
-            report = report.replace(path + b":", bytes(_DIRECTORY / name) + b":")
+            report = report.replace(path + b":", f"{DIRECTORY}/{name}:".encode())
     return report
 
 
@@ -187,8 +190,8 @@ class LoadedModel:
             finalizer = weakref.finalize(self, _free, self._handle, self._devices, os.getpid())
             finalizer.atexit = False  # A daemon thread may still use it.
         self._notes = _notes(code, _with_usual_names(report.value, config_path, weights_path))
-        self.answer_count: int = shape.answer_count
-        self.score_count: int = shape.score_count
+        self._counts: list[int] = list(shape.counts)  # of a sample's values, for each Result
+        self.answer_count, self.score_count = self._counts[Result.ANSWERS], self._counts[Result.SCORES]
         self.has_classes: bool = shape.has_classes
 
     def _require(self, device: str | None, report: ctypes.Array[ctypes.c_char]) -> c_void_p:
@@ -206,29 +209,27 @@ class LoadedModel:
                 _notes(code, report.value)
         return chosen
 
-    def _compute(
-        self, samples: _Samples, device: c_void_p, wants_scores: bool, notes: list[str]
-    ) -> NDArray[np.float32]:
-        out = np.empty((samples.count, self.score_count if wants_scores else self.answer_count), np.float32)
+    def _compute(self, samples: _Samples, device: c_void_p, kind: Result, notes: list[str]) -> NDArray[np.float32]:
+        out = np.empty((samples.count, self._counts[kind]), np.float32)
         report = _Report()
         samples.device = device
         if samples.is_worth_threads:
             samples.thread_limit, samples.cpu_group = thread_limit() or 0, cpu_group_number()
 
         def next_part() -> int:
-            code: int = _api().gradwire_compute_predict(self._handle, samples, out.ctypes.data, wants_scores, report)
+            code: int = _api().gradwire_compute_predict(self._handle, samples, out.ctypes.data, kind, report)
             return code
 
         while samples.done < samples.count:  # Python handles signals between the calls.
-            code = samples.use_on_card(next_part) if samples.may_wait_for_card else next_part()
+            code = samples.use_in_thread(next_part) if samples.may_wait_for_card else next_part()
             if code or report.value:
                 notes = notes + _notes(code, report.value)
-        for note in self._notes + notes:
+        for note in dict.fromkeys(self._notes + notes):
             warn_caller(warning_in(note) or note)
         return out
 
     def predict(
-        self, x: NDArray[Any] | FrameParts, wants_scores: bool, check_values: bool, device: str | None
+        self, x: NDArray[Any] | FrameParts, kind: Result, check_values: bool, device: str | None
     ) -> NDArray[np.float32]:
         """Returns the scores or the answers of each sample. An array must be contiguous."""
         api, samples, report = _api(), _Samples(), _Report()
@@ -237,30 +238,66 @@ class LoadedModel:
         given.checks_values = check_values
         try:
             code = api.gradwire_compute_samples_open(samples, self._handle, given, report)
-            return self._compute(samples, chosen, wants_scores, _notes(code, report.value))
+            return self._compute(samples, chosen, kind, _notes(code, report.value))
         finally:
             if samples.in_use:
                 samples.in_use.add_done_callback(functools.partial(_close_later, samples, (self, x, given)))
             else:
                 api.gradwire_compute_samples_close(samples)
 
-    def predict_file(
-        self, path: FilePath, wants_scores: bool, check_values: bool, device: str | None
-    ) -> NDArray[np.float32]:
-        """Likewise for a file or folder."""
-        samples, report = _Samples(), _Report()
-        chosen = self._require(device, report)
-        file = SampleFile(path, check_values)
+    @contextlib.contextmanager
+    def _samples_of(self, file: SampleFile) -> Iterator[_Samples]:
+        """They are not open yet. Both are closed at the end, or after a call that has outlasted Ctrl-C."""
+        samples = _Samples()
 
         def close(call: object) -> None:
             _close_later(samples, self, call)
             file.close()
 
-        load: DaemonCall[int] = DaemonCall()
         try:
-            load.start(lambda: file.open(samples, self._handle, report))
-            code = load.result()
-            return self._compute(samples, chosen, wants_scores, _notes(code, file.bad_images + report.value))
+            yield samples
         finally:
             file.abandon()
-            (samples.in_use or load).add_done_callback(close)  # After Ctrl-C, either goes on for a while.
+            if samples.in_use:
+                samples.in_use.add_done_callback(close)
+            else:
+                close(None)
+
+    def predict_file(self, path: FilePath, kind: Result, check_values: bool, device: str | None) -> NDArray[np.float32]:
+        """As `predict`, for a file or folder."""
+        report = _Report()
+        chosen = self._require(device, report)
+        file = SampleFile(path, check_values)
+        with self._samples_of(file) as samples:
+            code = samples.use_in_thread(lambda: file.open(samples, self._handle, report))
+            return self._compute(samples, chosen, kind, _notes(code, file.bad_images + report.value))
+
+    def _score(self, samples: _Samples, outputs: NDArray[np.float32]) -> Json:
+        report = _Report()
+        texts: list[bytes] = []
+
+        def score() -> int:
+            receive = _Receive(texts.append)  # A Python function would swallow a Ctrl-C.
+            code: int = _api().gradwire_compute_evaluate(self._handle, samples, outputs.ctypes.data, receive, report)
+            return code
+
+        _notes(samples.use_in_thread(score) if samples.is_worth_threads else score(), report.value)
+        return dict(json.loads(texts[0].decode(errors="replace")))
+
+    def evaluate(self, test: TestSet, check_values: bool, device: str | None) -> Json:
+        """Returns the report of the command `eval`."""
+        report = _Report()
+        chosen = self._require(device, report)
+        file = SampleFile(test, check_values)
+
+        def load() -> int:
+            if not test.needs_config:
+                return file.open(samples, self._handle, report)
+            with _path_of(to_json(test.sections).encode()) as test.config:
+                return file.open(samples, self._handle, report)
+
+        with self._samples_of(file) as samples:
+            is_short = not test.has_files and test.memory_len <= _SHORT_LOAD_LEN
+            code = load() if is_short else samples.use_in_thread(load)
+            notes = _notes(code, file.bad_images + _with_usual_names(report.value, test.config))
+            return self._score(samples, self._compute(samples, chosen, Result.OUTPUTS, notes))

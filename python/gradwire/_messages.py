@@ -49,6 +49,11 @@ _PHRASES = (
 )
 
 
+def argument_of(file_name: str) -> str:
+    """The argument that is saved under this name."""
+    return _FILES[file_name]
+
+
 def _frame(match: re.Match[str]) -> str:
     """A place in a data frame's file, whose first row is on line 2."""
     return ("test" if match["test"] else "x") + (f", row {int(match['line']) - 2}" if match["line"] else "")

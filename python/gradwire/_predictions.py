@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Predicts with the current weights of a `Model`, in this process."""
+"""Predicts and evaluates with the current weights of a `Model`, in this process."""
 
 import operator
 import os
@@ -11,10 +11,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from . import _data, _labels, _safetensors
-from ._coordinator import Json, sets
+from ._coordinator import Json
 from ._data import Data
 from ._frames import FrameParts, FrameSplitter
-from ._loaded_model import LoadedModel
+from ._loaded_model import LoadedModel, Result
+from ._test_set import TestSet
 from .errors import InputError
 
 
@@ -27,10 +28,6 @@ class Trained(NamedTuple):
     columns: Sequence[str]
     spellings: Sequence[str]
     label_type: str
-
-
-def check_options(check_values: bool) -> list[str]:
-    return [] if check_values else sets({"data.check_values": False})
 
 
 def _is_cross_validating() -> bool:
@@ -55,9 +52,9 @@ class Predictor:
     def serves(self, trained: Trained) -> bool:
         return self._pid == os.getpid() and all(map(operator.is_, self._trained, trained))
 
-    def _compute(self, x: Data, wants_scores: bool, check_values: bool, device: str | None) -> NDArray[np.float32]:
+    def _compute(self, x: Data, kind: Result, check_values: bool, device: str | None) -> NDArray[np.float32]:
         if isinstance(x, str | os.PathLike):
-            return self._loaded.predict_file(x, wants_scores, check_values, device)
+            return self._loaded.predict_file(x, kind, check_values, device)
         if isinstance(x, list | tuple) and x and isinstance(x[0], str | os.PathLike):
             raise InputError("x is a list of paths or texts; expected one file or folder, an array or a data frame")
         samples: FrameParts | NDArray[Any] | None = self._splitter.split(x) if self._splitter else None
@@ -66,17 +63,17 @@ class Predictor:
             if not samples.flags.forc:
                 samples = np.ascontiguousarray(samples)
         try:
-            return self._loaded.predict(samples, wants_scores, check_values, device)
+            return self._loaded.predict(samples, kind, check_values, device)
         except InputError:
             if not (check_values and _is_cross_validating()):
                 raise
         # A fold comes from the same table as the training rows, so it has their units and spellings.
         # If that table is in the order of time, the fold may still differ from them, as its score should show.
-        return self._loaded.predict(samples, wants_scores, False, device)
+        return self._loaded.predict(samples, kind, False, device)
 
     def numbers(self, x: Data, check_values: bool, device: str | None) -> NDArray[np.float32]:
         """The answers, with a class as its index."""
-        values = self._compute(x, False, check_values, device)
+        values = self._compute(x, Result.ANSWERS, check_values, device)
         return values[:, 0] if self._loaded.answer_count == 1 else values
 
     def answers(self, x: Data, check_values: bool, device: str | None) -> NDArray[Any]:
@@ -91,4 +88,7 @@ class Predictor:
         """The (samples, classes) probabilities or scores."""
         if self._loaded.score_count == 0:
             raise InputError("a regression model has no probabilities; use predict")
-        return self._compute(x, True, check_values, device)
+        return self._compute(x, Result.SCORES, check_values, device)
+
+    def evaluate(self, test: TestSet, check_values: bool, device: str | None) -> Json:
+        return self._loaded.evaluate(test, check_values, device)

@@ -17,6 +17,7 @@ from ._coordinator_process import start_child
 from ._native import library
 from ._owned import owned_options
 from ._paths import absolute
+from ._test_set import TestSet
 from ._waiting import SLICE_S
 
 _Convert = CFUNCTYPE(None, POINTER(c_char_p), c_void_p, c_size_t)
@@ -26,6 +27,7 @@ _OnBadImage = CFUNCTYPE(None, c_char_p, c_void_p)
 class _File(ctypes.Structure):
     _fields_ = [
         ("path", c_char_p),
+        ("test", POINTER(TestSet)),
         ("convert", _Convert),
         ("on_bad_image", _OnBadImage),
         ("checks_values", c_bool),
@@ -35,8 +37,8 @@ class _File(ctypes.Structure):
 
 
 @functools.cache
-def _api() -> ctypes.CDLL:
-    api = library("gradwire_files")
+def _api(has_files: bool) -> ctypes.CDLL:
+    api = library("gradwire_files" if has_files else "gradwire_compute")
     api.gradwire_compute_file_open.argtypes = POINTER(_File), c_void_p, c_void_p, c_char_p
     api.gradwire_compute_file_close.argtypes = (POINTER(_File),)
     api.gradwire_compute_file_close.restype = None
@@ -68,13 +70,17 @@ def _convert(is_abandoned: threading.Event, words: Any, answer: int, cap: int) -
 
 
 class SampleFile:
-    def __init__(self, path: FilePath, check_values: bool) -> None:
-        name = os.fsencode(absolute(path))
+    def __init__(self, source: FilePath | TestSet, check_values: bool) -> None:
+        if isinstance(source, TestSet):
+            name, test, self._api = None, ctypes.pointer(source), _api(source.has_files)
+        else:
+            name, test, self._api = os.fsencode(absolute(source)), None, _api(True)
         warnings: list[bytes] = []
         on_bad_image = _OnBadImage(lambda problem, _: warnings.append(b"warning: %s\n" % problem))
-        self._api, self._warnings = _api(), warnings
+        self._warnings = warnings
         self._is_abandoned = threading.Event()
-        self._file = _File(name, _Convert(functools.partial(_convert, self._is_abandoned)), on_bad_image, check_values)
+        convert = _Convert(functools.partial(_convert, self._is_abandoned))
+        self._file = _File(name, test, convert, on_bad_image, check_values)
 
     @property
     def bad_images(self) -> bytes:

@@ -65,8 +65,8 @@ def trains_like_arrays(y: Any, classes: bool) -> bool:
     return (len(answers.columns) > 1 or len(set(first.tolist())) > 1) and keeps_labels(_labels.texts(first))
 
 
-def section(frame: Frame, y: Any, classes: bool, prefix: str, names: Sequence[str] = ()) -> Json:
-    """Writes the table as a file whose name begins with `prefix`. `names` are preferred for the columns of `y`."""
+def labelled(frame: Frame, y: Any, classes: bool, names: Sequence[str]) -> tuple[Frame, Json]:
+    """Returns the table with its answers, and the key that names them. `names` are preferred for the columns of `y`."""
     answer = "label" if classes else "target"
     if y is None:
         raise InputError(f"y is missing; expected a column's name, or one {answer} for each row")
@@ -79,14 +79,21 @@ def section(frame: Frame, y: Any, classes: bool, prefix: str, names: Sequence[st
         if answers.rows != frame.rows:
             raise InputError(f"x: {frame.rows} samples, but {answers.rows} {answer}s in y")
         frame, key = frame.with_answers(answers, names)
-    path = Path(prefix + FILE)
     if classes and key in frame.names:
         labels = frame.columns[frame.names.index(key)]
         if labels.dtype.kind == "f" and (labels > np.floor(labels)).any():  # `predict` would return them as text
             raise InputError("y has fractions; to predict a number, use the loss mse, and if they are codes, "
                              "convert them to text")
-        _labels.save_beside(path, labels)
-    return {"table": frame.write(path), answer: key}
+    return frame, {answer: key}
+
+
+def section(frame: Frame, y: Any, classes: bool, prefix: str, names: Sequence[str] = ()) -> Json:
+    """Writes the result of `labelled` as a file whose name begins with `prefix`."""
+    frame, answers = labelled(frame, y, classes, names)
+    path = Path(prefix + FILE)
+    if answers.get("label") in frame.names:
+        _labels.save_beside(path, frame.columns[frame.names.index(answers["label"])])
+    return {"table": frame.write(path)} | answers
 
 
 def completed(data: Json, frame: Frame, earlier: Json) -> Json:

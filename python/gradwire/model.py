@@ -13,15 +13,16 @@ from typing import Any, Self
 import numpy as np
 from numpy.typing import NDArray
 
-from . import _cards, _data, _labels, _safetensors, _tables
+from . import _data, _labels, _safetensors, _tables
 from ._coordinator import FilePath, Json, call, sets, to_json, write_config
 from ._data import Data
 from ._frames import LAYOUT, Frame, is_frame, was_frame
 from ._loaded_model import check_layers
 from ._model_migration import FORMAT, upgraded
-from ._predictions import Predictor, Trained, check_options
+from ._predictions import Predictor, Trained
 from ._scratch import SCRATCH, keep, remove_with, scratch_prefix
 from ._shares import replace_file
+from ._test_set import TestSet
 from ._warnings import warn_caller
 from .errors import InputError
 from .layers import Layer
@@ -277,20 +278,17 @@ class Model:
             y = train.get("target", train.get("label"))
         if frame is None and is_frame(x) and isinstance(y, str) and not os.path.isfile(y):
             frame = Frame.of(x)
-        saved = _safetensors.preprocessing(self._trained())
-        with self._on_disk(self._trained()) as directory:
-            if frame is None or (frame.is_numeric() and not _tables.holds(frame, y)):
-                if frame is not None and saved.get("header"):
-                    unused = ("answer", "ignored")
-                    frame.check_order([each["name"] for each in saved["columns"] if each["role"] not in unused], "x")
-                data = {"test": _data.section(x, y, classes, f"{directory}/")}
-            else:
-                csv = _tables.csv_for_classes(saved.get("classes", [])) | self._data.get("csv", {}) | LAYOUT
-                data = {"test": _tables.section(frame, y, classes, f"{directory}/", saved.get("answers", [])),
-                        "csv": csv}
-            config = write_config(directory, {"model": self._model, "data": self._data | data})
-            options = ["--json", *check_options(check_values), *_cards.arguments(device)]
-            return dict(json.loads(call("eval", directory, config, *options, scratch=directory)))
+        saved = {} if frame is None else _safetensors.preprocessing(self._trained())
+        predictor, test = self._ready(), TestSet(self._model, self._data)
+        if frame is None or (frame.is_numeric() and not _tables.holds(frame, y)):
+            if frame is not None and saved.get("header"):
+                unused = ("answer", "ignored")
+                frame.check_order([each["name"] for each in saved["columns"] if each["role"] not in unused], "x")
+            test.take_arrays_or_files(x, y, classes)
+        else:
+            csv = _tables.csv_for_classes(saved.get("classes", [])) | self._data.get("csv", {}) | LAYOUT
+            test.take_frame(*_tables.labelled(frame, y, classes, saved.get("answers", [])), csv)
+        return predictor.evaluate(test, check_values, device)
 
     @property
     def weights_xxh3(self) -> str:

@@ -3,7 +3,7 @@
 # libgradwire_compute, with which the Python package computes in the caller's process.  It contains
 # blocks and nn, exports only what python/native/export.h marks, and is private to the package.
 function(add_compute_library name)
-  add_library(${name} SHARED model.c stack.c ${ARGN})
+  add_library(${name} SHARED model.c sample_file.c stack.c ${ARGN})
   target_link_libraries(${name} PRIVATE coordinator_serve blocks gradwire_options m)
   target_link_options(${name} PRIVATE LINKER:--exclude-libs,ALL LINKER:--as-needed LINKER:--gc-sections)
   set_target_properties(${name} PROPERTIES
@@ -14,11 +14,13 @@ add_compute_library(gradwire_compute cards.c memory.c threads.c)
 
 # Predictions.  They read no files of samples, so the library takes the readers of the core build.
 # Otherwise it would bring the system's image libraries into a process that has its own.
-target_sources(gradwire_compute PRIVATE predict.c ../../nn/src/readers/io/image_absent.c ../../nn/src/readers/io/npz_absent.c)
-set_source_files_properties(cards.c memory.c model.c predict.c sample_file.c PROPERTIES COMPILE_DEFINITIONS _GNU_SOURCE)
+target_sources(gradwire_compute PRIVATE evaluate.c predict.c
+  ../../nn/src/readers/io/image_absent.c ../../nn/src/readers/io/npz_absent.c)
+set_source_files_properties(cards.c evaluate.c memory.c model.c predict.c sample_file.c
+  PROPERTIES COMPILE_DEFINITIONS _GNU_SOURCE)
 
-# A second library has those readers, for a prediction that is given a path.
-add_compute_library(gradwire_files sample_file.c)
+# A second library has those readers, for a call that is given a path.
+add_compute_library(gradwire_files)
 
 # The coordinator's Python child loads this one, so it is small, and never has a sanitizer.
 add_library(gradwire_records SHARED ../../nn/src/readers/loader/suspects.c ../../nn/src/readers/text/number_list.c

@@ -13,6 +13,7 @@
 
 #include <math.h>
 #include <stdlib.h>
+#include <string.h>
 
 /* Of one thread in one call, which is about a tenth of a second. */
 static const double call_cost_max = 0x1p33;
@@ -63,10 +64,11 @@ int gradwire_compute_model_open(struct compute_model **out, const char *config, 
     }
     const bool is_regression = prediction_task(setup) == PREDICT_REGRESSION;
 
-    *shape =
-        (struct compute_model_shape){.answer_count = prediction_answer_count(setup),
-                                     .score_count = is_regression ? 0 : prediction_width(setup),
-                                     .has_classes = prediction_has_classes(setup)};
+    *shape = (struct compute_model_shape){
+        .counts = {[COMPUTE_ANSWERS] = prediction_answer_count(setup),
+                   [COMPUTE_SCORES] = is_regression ? 0 : prediction_width(setup),
+                   [COMPUTE_OUTPUTS] = nn_model_outputs(setup->model)},
+        .has_classes = prediction_has_classes(setup)};
     *out = model;
     return EXIT_DONE;
 }
@@ -180,8 +182,8 @@ void gradwire_compute_samples_close(struct compute_samples *samples)
 
 struct results {
     const struct setup *setup;
-    float *values; /* (samples, scores or answers) */
-    bool are_scores;
+    float *values; /* (samples, values of that kind) */
+    enum compute_result kind;
 };
 
 static bool keep_results(void *context, uint64_t first, size_t count, const float *outputs)
@@ -189,13 +191,18 @@ static bool keep_results(void *context, uint64_t first, size_t count, const floa
     const struct results *results = context;
     const struct setup *setup = results->setup;
     const size_t output_count = nn_model_outputs(setup->model);
-    const size_t width =
-        results->are_scores ? prediction_width(setup) : prediction_answer_count(setup);
+    const bool are_scores = results->kind == COMPUTE_SCORES;
+    const size_t width = are_scores ? prediction_width(setup) : prediction_answer_count(setup);
 
+    if (results->kind == COMPUTE_OUTPUTS) {
+        memcpy(results->values + first * output_count, outputs,
+               count * output_count * sizeof *outputs);
+        return true;
+    }
     for (size_t i = 0; i < count; i++) {
         float *row = results->values + (first + i) * width;
 
-        if (results->are_scores)
+        if (are_scores)
             prediction_scores(setup, outputs + i * output_count, row);
         else
             prediction_answers(setup, outputs + i * output_count, row);
@@ -281,14 +288,15 @@ static int run_pass(void *context, char report[COMPUTE_REPORT_MAX])
 }
 
 int gradwire_compute_predict(struct compute_model *model, struct compute_samples *samples,
-                             float *out, bool wants_scores, char report[COMPUTE_REPORT_MAX])
+                             float *out, enum compute_result kind, char report[COMPUTE_REPORT_MAX])
 {
-    struct results results = {.setup = &model->loaded.setup, .are_scores = wants_scores};
+    struct results results = {.setup = &model->loaded.setup, .kind = kind};
     struct dataset_pass pass = {.setup = &model->loaded.setup,
                                 .model = model->loaded.inference,
                                 .data = samples->data,
                                 .first = samples->done,
                                 .block = model->loaded.block,
+                                .is_raw = kind == COMPUTE_OUTPUTS,
                                 .receive = keep_results,
                                 .context = &results};
 

@@ -20,9 +20,16 @@ enum { COMPUTE_REPORT_MAX = 16 << 10 };
 struct compute_model;     /* opaque */
 struct prediction_device; /* opaque */
 
+/* What a prediction gives for each sample. */
+enum compute_result {
+    COMPUTE_ANSWERS, /* its class, its yes/no labels or its targets */
+    COMPUTE_SCORES,  /* regression has none */
+    COMPUTE_OUTPUTS, /* of the last layer, for evaluate.h */
+    COMPUTE_RESULTS
+};
+
 struct compute_model_shape {
-    size_t answer_count; /* of a sample: its class, its yes/no labels or its targets */
-    size_t score_count;  /* 0 for regression */
+    size_t counts[COMPUTE_RESULTS]; /* of a sample's values */
     bool has_classes;
 };
 
@@ -82,10 +89,11 @@ COMPUTE_EXPORT int gradwire_compute_samples_open(struct compute_samples *samples
                                                  char report[COMPUTE_REPORT_MAX]);
 COMPUTE_EXPORT void gradwire_compute_samples_close(struct compute_samples *samples);
 
-/* Computes further rows of `out`, which is (samples, scores or answers), and advances
+/* Computes further rows of `out`, which is (samples, values of that kind), and advances
  * samples->done. It returns after a fraction of a second, so that the caller can notice Ctrl-C. */
 COMPUTE_EXPORT int gradwire_compute_predict(struct compute_model *model,
                                             struct compute_samples *samples, float *out,
-                                            bool wants_scores, char report[COMPUTE_REPORT_MAX]);
+                                            enum compute_result kind,
+                                            char report[COMPUTE_REPORT_MAX]);
 
 #endif

@@ -204,8 +204,8 @@ foreach(name finetune_result eval generation shipping)
   divided_test(${name} SHORT Quick SHORT_LABELS ${later_transformers} LABELS integration)
 endforeach()
 
-foreach(name check ctrl_c_torch elastic_comparison elastic_workers eval_training finetune_overlap
-    neighbours_transformer one_table partitions predicted_files same_function_torch sweep_engines
+foreach(name check ctrl_c_torch elastic_comparison elastic_workers eval_training evaluation
+    finetune_overlap neighbours_transformer one_table partitions predicted_files same_function_torch sweep_engines
     table_files table_logs)
   torch_test(${name} LABELS integration)
 endforeach()

@@ -348,7 +348,7 @@ def silent_start(scene):
 
 MODEL = {
     "Model.plan": blocking(model_with_silent_program, Model.plan),
-    "Model.evaluate": blocking(model_with_silent_program, lambda trained: trained.evaluate(X, Y)),
+    "Model.evaluate": blocking(model_with_silent_reader, lambda trained: trained.evaluate("x.arrow")),
     "Model.weights_xxh3": blocking(model_with_silent_program, lambda trained: trained.weights_xxh3),
     "Model.classes_": blocking(model_with_silent_program, lambda trained: trained.classes_),
     "Model.save": blocking(model_with_silent_program, lambda trained: trained.save("model.onnx")),

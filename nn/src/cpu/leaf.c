@@ -392,6 +392,28 @@ int nn_evaluate(struct nn_scratch *scratch, const float *weights, const struct n
     return forward_to_loss(scratch, weights, batch, false, result);
 }
 
+struct nn_result nn_inference_loss(const struct nn_model *model, const struct nn_batch *batch,
+                                   const float *outputs, float *scratch)
+{
+    const size_t width = model->outputs;
+    const struct loss_input input = {.output = scratch,
+                                     .labels = batch->labels,
+                                     .targets = batch->targets,
+                                     .class_weights = class_weights(model, batch),
+                                     .count = batch->count,
+                                     .classes = width,
+                                     .delta = scratch + width * batch->count};
+    struct nn_result result;
+
+    for (size_t i = 0; i < batch->count; i++) {
+        assert(batch->targets || batch->labels[i] < width);
+        for (size_t j = 0; j < width; j++)
+            scratch[j * batch->count + i] = outputs[i * width + j];
+    }
+    loss_gradient(&model->graph.loss, &input, &result);
+    return result;
+}
+
 const float *nn_infer(struct nn_scratch *scratch, const float *weights,
                       const struct nn_batch *batch)
 {

@@ -41,4 +41,9 @@ size_t nn_inference_scratch_bytes(const struct nn_model *model, size_t threads);
 void nn_inference_run(const struct nn_inference *inference, struct nn_inference_scratch *scratch,
                       const float *samples, size_t count, float *outputs);
 
+/* What nn_evaluate gives for a batch that has these outputs (count, outputs).  It reads only the
+ * batch's answers.  `scratch` is twice as large as the outputs. */
+struct nn_result nn_inference_loss(const struct nn_model *model, const struct nn_batch *batch,
+                                   const float *outputs, float *scratch);
+
 #endif

@@ -18,22 +18,28 @@ struct load nn_load_plain(const struct nn_source *source, const struct nn_data_o
                          .error = error};
 }
 
+const struct nn_contents *nn_load_contents(const struct load *load, const char *path)
+{
+    return load->contents && path == load->path ? load->contents : file_in_memory(path);
+}
+
 int nn_load_bytes(const struct load *load, const char *path, struct file_bytes *out)
 {
-    if (!load->contents)
+    const struct nn_contents *contents = nn_load_contents(load, path);
+
+    if (!contents)
         return file_load_path(out, path, load->error);
-    *out = (struct file_bytes){.at = malloc(load->contents->len), .len = load->contents->len};
+    *out = (struct file_bytes){.at = malloc(contents->len), .len = contents->len};
     if (!out->at)
         return load_no_memory(load);
-    memcpy(out->at, load->contents->bytes, out->len);
+    memcpy(out->at, contents->bytes, out->len);
     return NN_OK;
 }
 
 void nn_load_begin(struct load *load)
 {
-    if (load->contents)
-        return;
-    load->stamp = file_stamp(load->path);
+    if (!load->contents)
+        load->stamp = file_stamp(load->path);
     load->answers_stamp = file_stamp(load->source->answers_path);
 }
 
@@ -51,10 +57,9 @@ int nn_load_seal(const struct load *load, struct nn_dataset *data)
 
 int nn_load_end(const struct load *load, struct nn_dataset *data)
 {
-    if (load->contents)
-        return NN_OK;
-    int err = nn_load_seal(load, data);
-    if (!err)
+    int err = load->contents ? NN_OK : nn_load_seal(load, data);
+
+    if (!err && !load->contents)
         err = file_check_stamp(load->path, load->stamp, load->error);
     return err ? err
                : file_check_stamp(load->source->answers_path, load->answers_stamp, load->error);

@@ -40,6 +40,9 @@ struct load {
 struct load nn_load_plain(const struct nn_source *source, const struct nn_data_options *options,
                           struct nn_error *error);
 
+/* What is in memory instead of that file, or NULL. */
+const struct nn_contents *nn_load_contents(const struct load *load, const char *path);
+
 /* The bytes of a file, or a copy of the contents. */
 int nn_load_bytes(const struct load *load, const char *path, struct file_bytes *out);
 

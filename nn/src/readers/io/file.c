@@ -193,6 +193,15 @@ void nn_set_file_guard(const struct nn_file_guard *guard)
     thread_guard = guard;
 }
 
+const struct nn_contents *file_in_memory(const char *path)
+{
+    for (size_t i = 0; thread_guard && i < thread_guard->contents_count; i++) {
+        if (strcmp(thread_guard->contents[i].name, path) == 0)
+            return &thread_guard->contents[i];
+    }
+    return NULL;
+}
+
 static int map_file(struct file_bytes *out, const struct file_in *file, struct nn_error *error)
 {
     void *bytes = mmap(NULL, (size_t)file->len, PROT_READ, MAP_PRIVATE, file->fd, 0);
@@ -339,9 +348,10 @@ struct file_stamp file_stamp(const char *path)
 {
     struct stat info;
 
-    if (path)
-        nn_file_settle(path);
-    if (!path || stat(path, &info) < 0 || !S_ISREG(info.st_mode))
+    if (!path || file_in_memory(path))
+        return (struct file_stamp){.inode = 0};
+    nn_file_settle(path);
+    if (stat(path, &info) < 0 || !S_ISREG(info.st_mode))
         return (struct file_stamp){.inode = 0};
     const uint64_t modified_ns =
         (uint64_t)info.st_mtim.tv_sec * 1000000000 + (uint64_t)info.st_mtim.tv_nsec;

@@ -10,6 +10,8 @@
 #include "../../base/file_bytes.h"
 #include "nn/nn.h"
 
+struct nn_contents;
+
 /* Fills error with "PATH: reason" and returns code.  The end of a long path is kept. */
 int file_fail(struct nn_error *error, int code, const char *path, const char *reason, ...)
     __attribute__((format(printf, 4, 5)));
@@ -52,6 +54,9 @@ void file_close(struct file_in *file);
  * ends first: `what` says to a person what was being read. */
 int file_read(struct file_in *file, void *bytes, size_t len, const char *what,
               struct nn_error *error);
+
+/* What this thread's guard has in the place of the file, or NULL. */
+const struct nn_contents *file_in_memory(const char *path);
 
 /* The file may be closed afterwards.  NN_EFORMAT: it is empty, or a damaged stream. */
 int file_load(struct file_bytes *out, struct file_in *file, struct nn_error *error);

@@ -47,7 +47,7 @@ static int load_array(struct source *array, const struct load *load, bool answer
     char names[2][CELL_TEXT_MAX] = {"", ""};
     struct cell item;
 
-    if (load->contents || !nn_npz_is_archive(array->path))
+    if (nn_load_contents(load, array->path) || !nn_npz_is_archive(array->path))
         return nn_load_bytes(load, array->path, &array->contents);
     for (size_t i = 0; i < 2 && nn_cell_next(&list, &item); i++)
         nn_cell_text(item, names[i]);
@@ -271,8 +271,10 @@ int nn_data_load(struct nn_data *out, const struct nn_schema *schema,
                  const struct nn_source *source, const struct nn_data_options *options,
                  struct nn_notes *notes, struct nn_error *error)
 {
+    const struct nn_contents *contents = file_in_memory(source->path);
     struct load load = nn_load_plain(source, options, error);
 
+    load.contents = contents && contents->elements ? contents : NULL;
     load.notes = notes;
     if (schema)
         load.schema = schema;
