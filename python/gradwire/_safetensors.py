@@ -67,10 +67,11 @@ def preprocessing(content: bytes) -> dict[str, Any]:
         return {}
 
 
-def with_metadata(content: bytes, key: str, value: str) -> bytes:
+def with_metadata(content: bytes, key: str, value: str) -> tuple[bytes, memoryview]:
+    """Returns the two parts of the new file, so that the tensors are not copied."""
     header, body = _split(content)
     header[METADATA] = (header.get(METADATA) or {}) | {key: value}
-    return header_bytes(header) + body
+    return header_bytes(header), body
 
 
 def tensors(content: bytes) -> "dict[str, NDArray[np.float32]]":

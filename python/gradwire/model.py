@@ -315,7 +315,7 @@ class Model:
         if are_positions:
             names = [str(label).replace("\0", " ") for label in labels.tolist()]
             schema = _safetensors.preprocessing(self._trained()) | {"classes": names}
-            self._weights = _safetensors.with_metadata(self._trained(), "preprocessing", json.dumps(schema))
+            self._weights = b"".join(_safetensors.with_metadata(self._trained(), "preprocessing", json.dumps(schema)))
             self._spellings = _labels.texts(labels)
 
     @property
@@ -339,18 +339,24 @@ class Model:
 
         The format is ONNX if the name ends in .onnx, and otherwise safetensors, which `load` reads.
         """
-        if Path(path).suffix.lower() == ".onnx":
-            content = self._as_onnx()
+        target = Path(path)
+        if target.suffix.lower() == ".onnx":
+            parts: Sequence[bytes | memoryview] = [self._as_onnx()]
         else:
             config = {"model": self._model, "data": self._data, "spellings": self._spellings, "columns": self._columns,
                       "label_type": self._label_type, "format": FORMAT}
-            content = _safetensors.with_metadata(self._trained(), _CONFIG_KEY, to_json(config))
-        with tempfile.TemporaryDirectory(prefix=SCRATCH, dir=Path(path).parent) as scratch:
-            with open(Path(scratch, _WEIGHTS), "wb") as file:
-                file.write(content)
+            parts = _safetensors.with_metadata(self._trained(), _CONFIG_KEY, to_json(config))
+        unfinished = target.parent / f"{SCRATCH}{os.urandom(8).hex()}"
+        try:
+            with open(unfinished, "xb") as file:
+                file.writelines(parts)
                 file.flush()
                 os.fsync(file)
-            replace_file(Path(file.name), Path(path))
+            replace_file(unfinished, target)
+        except BaseException:
+            with contextlib.suppress(OSError):
+                unfinished.unlink()
+            raise
 
     def _take(self, path: FilePath) -> Self:
         """Replaces the layers, preprocessing and weights with those of a saved model."""

@@ -85,6 +85,15 @@ class ModelTest(unittest.TestCase):
         model.save(self.dir / "first.safetensors")
         self.assertEqual(model.fit(X, Y)["weights_xxh3"], self.command_line_hash(init="first.safetensors"))
 
+    def test_a_failed_save_leaves_only_the_earlier_file(self):
+        model, path = classifier(), self.dir / "saved/m.safetensors"
+        model.fit(X, Y, epochs=1)
+        path.parent.mkdir()
+        path.write_bytes(b"earlier")
+        with mock.patch("os.fsync", side_effect=OSError("disk full")):
+            self.assertRaisesRegex(OSError, "disk full", model.save, path)
+        self.assertEqual([file.read_bytes() for file in path.parent.iterdir()], [b"earlier"])
+
     def test_predictions_match_numpy_after_saving(self):
         model = classifier()
         model.fit(X, Y, data={"normalize": {"deviation": 2}})
