@@ -14,6 +14,11 @@
 
 #define OLD_PREFIX "group-"
 
+/* Missing from glibc 2.28.  Linux reports it from version 5.8. */
+#ifndef STATX_ATTR_MOUNT_ROOT
+#define STATX_ATTR_MOUNT_ROOT 0x2000
+#endif
+
 /* How well a line describes the offered data.  The best one gives it its group. */
 enum { MATCH_DATASET = 1, MATCH_NAME = 2, MATCH_FILE = 4, MATCH_ROWS = 8 };
 
