@@ -27,6 +27,7 @@ enum {
     ROW_COLUMNS_MIN = 1024,         /* the CPU's own prefetching follows such rows */
     BAND_ROWS = 512,                /* of A, which stay in the cache for all columns */
     COPY_ROWS_MIN = 24,             /* with so many, an aligned copy of the panel pays */
+    UNROLLED_TERMS = 4,
     DOT_ROWS = 4,
     DOT_VECTORS_MAX = VEC / 2,
     DOT_TERMS_PER_VECTOR = 8, /* shorter dots spend their time adding the lanes */
@@ -108,6 +109,19 @@ INLINE void add_term(const struct tile *tile, const real *a, const real *b,
     }
 }
 
+/* Adds the next `count` terms, and moves both operands past them. */
+INLINE void add_terms(const struct tile *tile, const real **a, const real **b, size_t count,
+                      vec sums[ROWS_MAX][WIDE], struct shape shape)
+{
+    UNROLL
+    for (size_t t = 0; t < count; t++) {
+        __asm__("" : "+r"(*a)); /* gcc would keep a pointer for each row, and spill some */
+        add_term(tile, *a, *b, sums, shape);
+        *a += tile->of_a.column;
+        *b += tile->b_row;
+    }
+}
+
 INLINE void run_tile(const struct tile *tile, struct shape shape)
 {
     const real *a = tile->a, *b = tile->b;
@@ -125,15 +139,15 @@ INLINE void run_tile(const struct tile *tile, struct shape shape)
         prefetch_near((uintptr_t)(tile->c + i * tile->c_row + COLUMNS - 1));
     }
     for (size_t first = 0; first < tile->terms; first += LINE, ahead += tile->ahead_step) {
+        size_t left = size_min(LINE, tile->terms - first);
+
         UNROLL
         for (size_t i = 0; i < shape.rows; i++)
             prefetch(ahead + i * tile->ahead_row);
-        for (size_t left = size_min(LINE, tile->terms - first); left > 0; left--) {
-            __asm__("" : "+r"(a)); /* gcc would keep a pointer for each row, and spill some */
-            add_term(tile, a, b, sums, shape);
-            a += tile->of_a.column;
-            b += tile->b_row;
-        }
+        for (; shape.is_full && left >= UNROLLED_TERMS; left -= UNROLLED_TERMS)
+            add_terms(tile, &a, &b, UNROLLED_TERMS, sums, shape);
+        for (; left > 0; left--)
+            add_terms(tile, &a, &b, 1, sums, shape);
     }
     __asm__("" : "+r"(tile)); /* no address in C occupies a register during the loop */
     store_tile(tile, sums, shape);
