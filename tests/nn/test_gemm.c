@@ -7,6 +7,7 @@
 
 #include <assert.h>
 #include <dirent.h>
+#include <fenv.h>
 #include <math.h>
 #include <pthread.h>
 #include <stdint.h>
@@ -401,6 +402,32 @@ START_TEST(combine__adds_subtracts_and_averages)
 }
 END_TEST
 
+/* Volatile signs keep the compiler from narrowing the oracle's arithmetic. */
+START_TEST(combine__two_floats_have_the_bits_of_their_sum_in_double)
+{
+    static const float values[] = {
+        0,        -0.0f,     1,         -1,        0x1.000002p0f,   0x1p-24f,
+        0x1p-25f, 0x1p-149f, 0x1p-126f, 0x1p-100f, 0x1.000002p-24f, 0x1.fffffep127f};
+    enum { COUNT = sizeof values / sizeof *values, PAIRS = COUNT * COUNT };
+    float a[PAIRS], b[PAIRS], c[PAIRS], expected[PAIRS];
+
+    ck_assert_int_eq(fesetenv(FE_DFL_ENV), 0);
+    for (unsigned form = 0; form < 4; form++) {
+        const volatile double signs[] = {form & 1 ? -1 : 1, form & 2 ? -1 : 1};
+        const double weights[] = {signs[0], signs[1]};
+        const void *const terms[] = {a, b};
+
+        for (size_t i = 0; i < PAIRS; i++) {
+            a[i] = values[i / COUNT];
+            b[i] = values[i % COUNT];
+            expected[i] = (float)(signs[0] * (double)a[i] + signs[1] * (double)b[i]);
+        }
+        nn_weighted_sum(&(struct nn_weighted_sum){PAIRS, 2, false, weights, terms, c});
+        ck_assert_mem_eq(c, expected, sizeof c);
+    }
+}
+END_TEST
+
 START_TEST(product__fingerprint_is_a_constant_of_the_kernel)
 {
     uint64_t first = 0, second = 1;
@@ -436,6 +463,7 @@ int main(void)
         gemm__starts_no_thread,
         thread__flushes_denormals,
         combine__adds_subtracts_and_averages,
+        combine__two_floats_have_the_bits_of_their_sum_in_double,
         product__fingerprint_is_a_constant_of_the_kernel,
     };
 

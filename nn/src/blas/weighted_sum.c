@@ -5,6 +5,7 @@
 #include "nn/blas.h"
 
 #include <assert.h>
+#include <math.h>
 #include <stdint.h>
 
 #define INLINE static inline __attribute__((always_inline))
@@ -38,10 +39,31 @@ INLINE void sum_chunk(const struct nn_weighted_sum *sum, bool f64, size_t first,
     }
 }
 
+static bool is_sign(double weight)
+{
+    return fabs(weight) >= 1 && fabs(weight) <= 1;
+}
+
+/* A double has over twice the digits of a float, so rounding the sum of two floats to double first
+ * changes nothing (Figueroa, "When is double rounding innocuous?", 1995). */
+INLINE void add_two_floats(struct nn_weighted_sum sum)
+{
+    const float *a = sum.terms[0], *b = sum.terms[1];
+    const float a_sign = (float)sum.weights[0], b_sign = (float)sum.weights[1];
+    float *c = sum.c;
+
+    for (size_t i = 0; i < sum.elements; i++)
+        c[i] = a_sign * a[i] + b_sign * b[i];
+}
+
 INLINE void sum_chunks(struct nn_weighted_sum sum)
 {
     const size_t whole = sum.elements - sum.elements % CHUNK;
 
+    if (!sum.f64 && sum.count == 2 && is_sign(sum.weights[0]) && is_sign(sum.weights[1])) {
+        add_two_floats(sum);
+        return;
+    }
     for (size_t first = 0; first < whole && sum.f64; first += CHUNK)
         sum_chunk(&sum, true, first, CHUNK);
     for (size_t first = 0; first < whole && !sum.f64; first += CHUNK)
