@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <blocks/scratch.h>
 
+#include <nn/internal/inference.h>
 #include <nn/nn.h>
 
 enum { ALIGNMENT = 64 };
@@ -10,7 +11,7 @@ void *scratch_reserve(struct scratch *scratch, size_t len)
     if (scratch->memory && len <= scratch->len)
         return scratch->memory;
     nn_floats_free(scratch->memory);
-    *scratch = (struct scratch){nn_floats(len / sizeof(float) + 1), len};
+    *scratch = (struct scratch){nn_floats_uncleared(len / sizeof(float) + 1), len};
     return scratch->memory;
 }
 

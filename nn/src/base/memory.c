@@ -14,14 +14,19 @@
 
 enum { ALIGNMENT = 64, HUGE_PAGE = 2 << 20, PAGE_MAX = 64 << 10 };
 
-float *nn_floats(size_t count)
+static size_t padded_len(size_t count)
+{
+    const size_t bytes = (count * sizeof(float) + ALIGNMENT - 1) / ALIGNMENT * ALIGNMENT;
+
+    return bytes > 0 ? bytes : ALIGNMENT;
+}
+
+float *nn_floats_uncleared(size_t count)
 {
     if (count > (SIZE_MAX - ALIGNMENT) / sizeof(float))
         return NULL;
 
-    size_t bytes = (count * sizeof(float) + ALIGNMENT - 1) / ALIGNMENT * ALIGNMENT;
-    if (bytes == 0)
-        bytes = ALIGNMENT;
+    const size_t bytes = padded_len(count);
     void *floats;
 
     if (posix_memalign(&floats, bytes < HUGE_PAGE ? ALIGNMENT : HUGE_PAGE, bytes) != 0)
@@ -29,7 +34,15 @@ float *nn_floats(size_t count)
     /* A tile touches many rows that are pages apart.  If the kernel refuses, only speed is lost. */
     if (bytes >= HUGE_PAGE)
         madvise(floats, bytes / HUGE_PAGE * HUGE_PAGE, MADV_HUGEPAGE);
-    memset(floats, 0, bytes);
+    return floats;
+}
+
+float *nn_floats(size_t count)
+{
+    float *floats = nn_floats_uncleared(count);
+
+    if (floats)
+        memset(floats, 0, padded_len(count));
     return floats;
 }
 

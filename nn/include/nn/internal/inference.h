@@ -28,6 +28,9 @@ int nn_inference_scratch_open(struct nn_inference_scratch **out, const struct nn
                               const struct nn_pool_config *threads);
 void nn_inference_scratch_free(struct nn_inference_scratch *scratch);
 
+/* nn_floats, but with any contents, so that pages which stay unused cost no time. */
+float *nn_floats_uncleared(size_t count);
+
 /* nn_floats_free, but the pages of the first `count` floats also go back to the system.  malloc
  * would keep them in the arena of the thread that allocated them, where no budget can use them. */
 void nn_floats_release(float *floats, size_t count);
