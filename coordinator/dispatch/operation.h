@@ -110,6 +110,7 @@ struct operation {
     bool is_by_columns[2];   /* `io` reads a column-major file, so tall panels are the quickest */
     bool starts_with_bounds; /* its rows have some before their first tile */
     bool may_seed_bounds;    /* its `bounds` are those of all matches that it has taken */
+    bool is_brief;           /* its tasks take about a millisecond at most, and wait for nothing */
     enum operation_where where;
     struct tiling tiling; /* all 0: the dispatcher chooses */
     /* These name the contents of A and B in the nodes' caches, and are equal for X'X.  An operand

@@ -10,6 +10,7 @@
 #include <cluster/util/text.h>
 
 #include <errno.h>
+#include <fenv.h>
 #include <math.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -261,6 +262,21 @@ static struct pooled_context *take_context(struct dispatch_loop *loop, enum loca
     return pooled;
 }
 
+/* It is called with the mutex locked, and returns so. */
+static void run_task(struct dispatch_loop *loop, struct local_task *task)
+{
+    struct pooled_context *pooled = take_context(loop, task->kind);
+
+    pthread_mutex_unlock(&loop->mutex);
+    const uint64_t started_ns = clock_now_ns();
+    local_task_run(task, &pooled->context);
+    task->busy_ns = clock_now_ns() - started_ns;
+    loop->helpers.tiles -= computes_tile(task);
+    pthread_mutex_lock(&loop->mutex);
+    pooled->is_taken = false;
+    local_queue_push(&loop->done, task);
+}
+
 static void *run_tasks(void *arg)
 {
     struct dispatch_loop *loop = arg;
@@ -272,21 +288,14 @@ static void *run_tasks(void *arg)
         while (!loop->todo.first && !loop->ended)
             pthread_cond_wait(&loop->has_task, &loop->mutex);
         struct local_task *task = local_queue_pop(&loop->todo);
-        *running = task ? task->operation : NULL;
-        struct pooled_context *pooled = task ? take_context(loop, task->kind) : NULL;
-        pthread_mutex_unlock(&loop->mutex);
         if (!task)
             break;
-        const uint64_t started_ns = clock_now_ns();
-        local_task_run(task, &pooled->context);
-        task->busy_ns = clock_now_ns() - started_ns;
-        loop->helpers.tiles -= computes_tile(task);
-        pthread_mutex_lock(&loop->mutex);
+        *running = task->operation;
+        run_task(loop, task);
         *running = NULL;
-        pooled->is_taken = false;
-        local_queue_push(&loop->done, task);
         unlock_and_wake(loop);
     }
+    pthread_mutex_unlock(&loop->mutex);
     return NULL;
 }
 
@@ -298,12 +307,39 @@ static bool start_thread(struct dispatch_loop *loop)
     return true;
 }
 
+/* Waking a thread, and being woken by it, costs as much as a brief task.  The loop must have no
+ * packets to answer and no other task to look after. */
+static bool suits_event_loop(const struct dispatch_loop *loop, const struct local_task *task)
+{
+    const bool is_alone = loop->tasks_out == 0 && task->operation->local_tasks == 1;
+
+    return task->operation->is_brief && is_alone && !loop->driver.host;
+}
+
+static void run_on_event_loop(struct dispatch_loop *loop, struct local_task *task)
+{
+    fenv_t environment;
+
+    fegetenv(&environment);
+    nn_thread_init();
+    pthread_mutex_lock(&loop->mutex);
+    run_task(loop, task);
+    unlock_and_wake(loop);
+    fesetenv(&environment);
+}
+
 /* Threads after the first are started as they are needed.  If that fails, the task waits. */
 static void start_task(struct dispatch_loop *loop, struct local_task *task)
 {
+    const bool runs_here = suits_event_loop(loop, task);
+
     if (++loop->tasks_out > loop->threads_count && loop->threads_count < THREADS_MAX)
         start_thread(loop);
     loop->helpers.tiles += computes_tile(task);
+    if (runs_here) {
+        run_on_event_loop(loop, task);
+        return;
+    }
     pthread_mutex_lock(&loop->mutex);
     local_queue_push(&loop->todo, task);
     pthread_mutex_unlock(&loop->mutex);

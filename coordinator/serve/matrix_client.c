@@ -14,7 +14,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { LAYOUTS_MAX = 1 + SERVICE_TERMS_MAX };
+enum { LAYOUTS_MAX = 1 + SERVICE_TERMS_MAX, BRIEF_COST_MAX = 1 << 26 };
 
 struct client_call {
     struct call call;
@@ -93,6 +93,28 @@ static enum operation_where default_where(const struct matrix_service *service,
     return is_long ? OPERATION_NODES : service->where;
 }
 
+static bool are_in_memory(const struct call_operand *operands, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        if (!operands[i].part.region->bytes)
+            return false;
+    return true;
+}
+
+/* A file or a device may stall. */
+static bool is_brief(const struct call *call)
+{
+    const struct block *block = &call->operation.block;
+    const struct call_operands *operands = &call->operands;
+
+    if (block->has_device || block_cost(block) > BRIEF_COST_MAX)
+        return false;
+    if (call->op->may_be_slow && call->op->may_be_slow(block))
+        return false;
+    return are_in_memory(operands->in, operands->count) &&
+           are_in_memory(operands->results, operands->result_count);
+}
+
 static void start_call(struct client *client, const struct service_request *request,
                        const struct service_layout *layouts, struct service_reply *reply)
 {
@@ -121,6 +143,7 @@ static void start_call(struct client *client, const struct service_request *requ
                            .context = client};
     if (!call_open(&slot->call, &client->regions, request, layouts, reply))
         return;
+    slot->call.operation.is_brief = is_brief(&slot->call);
     slot->id = request->id;
     slot->is_pending = true;
     client->pending++;

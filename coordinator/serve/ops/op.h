@@ -20,6 +20,9 @@ struct call_op {
      */
     void *(*open)(const struct call_opening *opening);
 
+    /* Optional.  Whether it may take much longer than the block's cost suggests. */
+    bool (*may_be_slow)(const struct block *block);
+
     /* Adds the outcome of the finished operation to the reply. */
     void (*explain)(const void *state, struct service_reply *reply);
     void (*close)(void *state);

@@ -7,6 +7,8 @@
 #include <inttypes.h>
 #include <math.h>
 
+enum { FEW_MATCHES_MAX = 1 << 12 };
+
 static void check_threshold(const struct service_search *request, struct service_reply *reply)
 {
     const char *expected = NULL;
@@ -98,6 +100,12 @@ static void *open_search(const struct call_opening *opening)
                             opening->reply);
 }
 
+/* The cost does not count the matches, and those of a threshold are kept in a file. */
+static bool may_be_slow(const struct block *block)
+{
+    return block->search.top == 0 || block->m * block->search.top > FEW_MATCHES_MAX;
+}
+
 static void explain(const void *state, struct service_reply *reply)
 {
     call_search_explain(state, reply);
@@ -112,6 +120,7 @@ const struct call_op call_op_search = {
     .op = BLOCK_SEARCH,
     .describe = describe,
     .open = open_search,
+    .may_be_slow = may_be_slow,
     .explain = explain,
     .close = close_search,
 };
