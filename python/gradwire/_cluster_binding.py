@@ -56,7 +56,7 @@ class ShortProduct(ctypes.Structure):
 
 class ShortSum(ctypes.Structure):
     _fields_ = [("elements", c_uint64), ("count", c_uint64), ("terms", POINTER(c_void_p)),
-                ("weights", POINTER(c_double)), ("f64", c_bool)]
+                ("weights", POINTER(c_double)), ("f64", c_bool), ("is_mean", c_bool)]
 
 
 class CardProduct(ctypes.Structure):  # struct nn_foreign_product

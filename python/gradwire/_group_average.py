@@ -154,12 +154,14 @@ def average(communicator: Communicator, model: Any, weight: Any) -> Any:
     with _sharing_errors(communicator):
         values, own_weight = _values_of(model), _checked_weight(weight)
     by_precision: dict[str, _Arrays] = {_NARROW: {}, _WIDE: {}}
+    layout = {}
     for name, value in values.items():
-        by_precision[_precision(value)][name] = value.array()
+        precision = _precision(value)
+        by_precision[precision][name] = value.array()
+        layout[name] = value.shape, precision, _labels_digest(value)
     fits_header = sum(array.size for array in by_precision[_WIDE].values()) <= _INLINE_MAX
     inline = by_precision.pop(_WIDE) if fits_header else {}
 
-    layout = {name: [value.shape, _precision(value), _labels_digest(value)] for name, value in values.items()}
     headers = _gather_headers(communicator, layout, inline, own_weight)
     total = math.fsum(headers["weight"])
     if not 0 < total < math.inf:

@@ -82,8 +82,8 @@ def call_interruptibly(call: Callable[[], _Result], discard: Callable[[], object
 
 def fatal_interrupt() -> KeyboardInterrupt | None:
     """Returns the Ctrl-C that has ended the script. Python then still joins threads and runs exit handlers."""
-    error = getattr(sys, "last_value", None)
-    is_interactive = hasattr(sys, "ps1") or sys.flags.inspect
+    error = vars(sys).get("last_value")  # getattr would build an error message, in each matrix call.
+    is_interactive = "ps1" in vars(sys) or sys.flags.inspect
     return error if isinstance(error, KeyboardInterrupt) and not is_interactive else _exit_interrupt
 
 

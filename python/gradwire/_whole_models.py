@@ -36,9 +36,11 @@ def _shape_of_numbers(value: Any) -> tuple[int, ...] | None:
 
 def is_container(model: Any) -> bool:
     """Returns whether the model holds entries, as opposed to being one."""
+    if type(model) is np.ndarray:
+        return False
     if isinstance(model, list | tuple):
         return _shape_of_numbers(model) is None
-    return type(model) is not np.ndarray and isinstance(model, Mapping)
+    return isinstance(model, Mapping)
 
 
 def _children(container: Any, name: str) -> Iterator[tuple[Any, str, Any]]:
@@ -74,6 +76,8 @@ def check_same_shapes(copies: Sequence[Shapes], noun: str) -> None:
 
 
 def _like(entry: Any, mean: NDArray[Any], name: str) -> Any:
+    if type(entry) is np.ndarray and entry.dtype == mean.dtype:
+        return mean
     if is_tensor(entry):
         dtype = entry.dtype
         if not entry.is_floating_point():

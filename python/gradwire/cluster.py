@@ -56,8 +56,8 @@ class Report(_Counts):
     device: str = "cpu"  #: Or "nodes", or for example "gpu:0 (NAME)".
 
 
-def _report_of(counters: Iterable[int], method: Method) -> Report:
-    report = Report(*counters)
+def _report_of(counters: ctypes.Array[ctypes.c_uint64], method: Method) -> Report:
+    report = Report._make(counters[:])
     report.arithmetic = (None, "blas", "ordered")[method.arithmetic]
     report.device = method.device.decode(errors="replace") or "cpu"
     return report
@@ -110,11 +110,12 @@ class Cached:
         return getattr(function, "_implementation", function)(*args, **options)
 
     def _dot(self, a: ArrayLike | Cached, b: ArrayLike | Cached, out: NDArray[Any] | None = None) -> NDArray[Any]:
-        shapes = self._cluster._value(a).shape, self._cluster._value(b).shape
-        if not shapes[0] or len(shapes[1]) not in (1, 2):  # NumPy's dot and matmul differ there
-            raise InputError(f"dot takes a vector or a matrix, not the shapes {shapes[0]} and {shapes[1]}; "
+        cluster = self._cluster
+        call, left, right = cluster._call(None), cluster._value(a), cluster._value(b)
+        if not left.shape or len(right.shape) not in (1, 2):  # NumPy's dot and matmul differ there
+            raise InputError(f"dot takes a vector or a matrix, not the shapes {left.shape} and {right.shape}; "
                              "write `A @ v` for stacks")
-        return self._cluster.matmul(a, b, out=out)
+        return cluster._wait(_arithmetic.multiply(call, left, right, out))
 
     def dot(self, other: ArrayLike | Cached, out: NDArray[Any] | None = None) -> NDArray[Any]:
         """self @ other, for a vector or a matrix."""
@@ -394,9 +395,11 @@ class Cluster:
 
     def _connected(self) -> _memory.Handle:
         """Returns the connection, which is a new one if the service that others run has been restarted."""
+        if api().gradwire_cluster_is_connected(self._connection):
+            return self._connection
         if death := self._death():
             raise death
-        if self._service is None and not self._is_closed and not api().gradwire_cluster_is_connected(self._connection):
+        if self._service is None and not self._is_closed:
             with self._connecting:
                 if not api().gradwire_cluster_is_connected(self._connection):
                     self._reconnect()
@@ -440,7 +443,7 @@ class Cluster:
 
     def _search(self, a: ArrayLike | Cached, b: ArrayLike | Cached | None, options: _nearest.Options,
                 distribute: bool | None) -> Pending[Any]:
-        a, b = _nearest.rows_of(a), _nearest.rows_of(b)
+        a, b = _nearest.rows_of(a), b if isinstance(b, Cached) else _nearest.rows_of(b)
         return _nearest.search(self._call(distribute), self._value(a), None if b is None else self._value(b), options)
 
     def _wait(self, pending: Pending[_Result]) -> _Result:

@@ -333,6 +333,19 @@ def entries_of_any_layout():
     with expect.assertRaisesRegex(gradwire.InputError, "masked"):
         gradwire.average([{"w": first}, {"w": np.ma.masked_less(last, 0)}])
 
+    with gradwire.Cluster.start(threads=1) as cluster:
+        for form in forms:
+            same(cluster.add(first, form), first + last)
+            same(cluster.sub(first, form), first - last)
+
+    # The means of a large model lie in one allocation.
+    entries = [((3,), "f4"), ((700, 1001), "f8"), ((), "f4"), ((0, 2), "f4"), ((5,), "i4"), ((7, 1), "f8")]
+    models = [[np.asarray(integers(*entry)) for entry in entries] for _ in range(2)]
+    for mean, a, b in zip(gradwire.average(models, [1, 3]), *models, strict=True):
+        same(mean, (a + 3 * b) / 4)
+        assert (mean.shape, mean.dtype) == (a.shape, "f8" if a.dtype.kind == "i" else a.dtype)
+        assert mean.flags.carray
+
 
 def numpy_functions_and_restarts():
     a, x, stack = integers((30, 20)), integers(20), integers((2, 3, 4))

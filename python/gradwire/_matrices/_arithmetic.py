@@ -117,7 +117,7 @@ def multiply(call: Call, left: Value, right: Value, out: NDArray[Any] | None) ->
     if out.size == 0 or left.shape[-1] == 0:
         out.fill(0)
         return call.returning(out)
-    if _is_transposed_copy(left, right):
+    if left.axes and _is_transposed_copy(left, right):
         left = right.swapped()
     are_different_stacks = len(left.shape) > 2 and len(right.shape) > 2 and left.shape[:-2] != right.shape[:-2]
     may_repeat = are_different_stacks or 0 in left.strides + right.strides

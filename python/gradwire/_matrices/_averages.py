@@ -16,7 +16,7 @@ from ._call import Call, Pending
 from ._values import FLOAT32, FLOAT64, Value, refuse_unsupported, result_dtype, entry_value, view_of
 
 Mean = Callable[[list[Value]], NDArray[Any]]
-ShortMean = Callable[[list[Any]], NDArray[Any] | None]
+ShortMeans = Callable[[dict[str, list[Any]]], dict[str, NDArray[Any]]]  # from the terms of each entry
 
 
 def list_copies(given: Iterable[Any]) -> list[Any]:
@@ -56,12 +56,11 @@ def terms_of(arrays: Sequence[Any], convert: Callable[[Any], Value]) -> list[Val
 class Models:
     """Copies of a model, with the same entries."""
 
-    def __init__(self, copies: Sequence[Any], short_mean: ShortMean = lambda terms: None) -> None:
-        """An entry that `short_mean` averages is valid, and is neither converted nor checked."""
+    def __init__(self, copies: Sequence[Any], short_means: ShortMeans = lambda terms: {}) -> None:
+        """An entry that `short_means` averages is valid, and is neither converted nor checked."""
         self._first = copies[0]
         given = [_whole_models.take_apart(copy) for copy in copies]
-        tried = {name: short_mean([of_copy.get(name) for of_copy in given]) for name in given[0]}
-        self._means = means = {name: mean for name, mean in tried.items() if mean is not None}
+        self._means = means = short_means({name: [of_copy.get(name) for of_copy in given] for name in given[0]})
         entries = [
             {name: entry_value(name, entry) for name, entry in of_copy.items() if name not in means}
             for of_copy in given

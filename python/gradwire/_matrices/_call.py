@@ -23,7 +23,7 @@ from . import _id_column
 from ._memory import CachedCopy, Handle, LocalConnection, ask_service, result_array
 from .._terminal import ProgressLine
 from ._small_integers import suits_bytes
-from ._values import Value, is_file, result_dtype, sent_dtype, view_of
+from ._values import Value, address_of, is_file, result_dtype, sent_dtype, view_of
 
 RANK_MAX = 8  # of a file or a layout
 _EXPANDED_BYTES_MAX = 1 << 20  # up to this size, copying the repeats costs less than describing them
@@ -64,6 +64,12 @@ def _layout(value: Value) -> Layout:
     sizes = ctypes.c_size_t * len(shape)
     steps = [stride // dtype.itemsize for stride in strides]
     return Layout(dtype_code(dtype), len(shape), sizes(*shape), sizes(*steps))
+
+
+@functools.lru_cache(maxsize=256)
+def _cached_layout(dtype: np.dtype[Any], shape: tuple[int, ...], strides: tuple[int, ...]) -> Layout:
+    """That of a cached copy, which is mostly used in the same way again."""
+    return _layout(Value(np.empty(0, dtype), dtype, shape, strides))
 
 
 def _has_contiguous_rows(value: Value) -> bool:
@@ -174,11 +180,11 @@ class Call:
     def _place(self, value: Value, dtype: np.dtype[Any]) -> Place:
         source = value.source
         if isinstance(source, Handle):
-            return None, source._as_parameter_.value, _layout(value)
+            return None, source._as_parameter_.value, _cached_layout(value.dtype, value.shape, value.strides)
         self._until_sent.append(source)
         in_file = is_file(source)
         if not in_file and value.dtype == dtype and value.array().flags.c_contiguous and source.flags.aligned:
-            return source.ctypes.data, 0, _dense_layout(dtype)
+            return address_of(source), 0, _dense_layout(dtype)
         # Both factors of x.T @ x are the same view by now, which is converted and shared once.
         merged = value.merged()
         view = (source.ctypes.data, merged.shape, merged.strides, value.dtype)
@@ -210,7 +216,7 @@ class Call:
             result = self.stage(result, result.shape)
         self._until_done.append(result)
         layout = _layout(view_of(result).transposed(order)) if order else _dense_layout(result.dtype)
-        return result.ctypes.data, 0, layout
+        return address_of(result), 0, layout
 
     def send(self, name: str, args: Args | NearestArgs) -> None:
         """Starts the C client's function of this name, with the operands that were added."""

@@ -4,9 +4,10 @@
 import ctypes
 import functools
 import os
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Any, TypeVar
 
+import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 from .. import _cards
@@ -22,6 +23,7 @@ from ._values import Value, value_of
 
 _Result = TypeVar("_Result")
 _NO_PRODUCT, _BLAS = 0, 1  # enum gradwire_arithmetic
+_SIGNS = {"add": np.array([1.0, 1.0]), "sub": np.array([1.0, -1.0])}
 _WARNING_BYTES = 512  # MATRIX_DEVICE_TEXT_MAX
 
 
@@ -68,17 +70,19 @@ class InProcess:
             return product
         return self._wait(_arithmetic.multiply(self._call(), value_of(a), value_of(b), out))
 
-    def combine(self, name: str, arrays: Iterable[ArrayLike], out: NDArray[Any] | None) -> NDArray[Any]:
-        """`name` is "add" or "sub"."""
-        return _arithmetic.combine(self._call(), name, list(map(value_of, arrays)), None, out).wait()
-
-    def _short_mean(self, count: int, weights: ArrayLike | None) -> _short_calls.Mean:
+    def _short_sum(self, count: int, weights: ArrayLike | None, *, is_mean: bool) -> _short_calls.Sum:
         self.method.arithmetic, self.method.device = _NO_PRODUCT, b"cpu"
-        return _short_calls.Mean(count, weights, self._limit, self.counters)
+        return _short_calls.Sum(count, weights, is_mean, self._limit, self.counters)
+
+    def combine(self, name: str, arrays: tuple[ArrayLike, ArrayLike], out: NDArray[Any] | None) -> NDArray[Any]:
+        """`name` is "add" or "sub"."""
+        if out is None and (total := self._short_sum(2, _SIGNS[name], is_mean=False)(list(arrays))) is not None:
+            return total
+        return _arithmetic.combine(self._call(), name, list(map(value_of, arrays)), None, out).wait()
 
     def mean(self, values: list[Value], weights: ArrayLike | None, out: NDArray[Any] | None = None) -> NDArray[Any]:
         if out is None and not any(value.axes for value in values):
-            mean = self._short_mean(len(values), weights)([value.array() for value in values])
+            mean = self._short_sum(len(values), weights, is_mean=True)([value.array() for value in values])
             if mean is not None:
                 return mean
         return _arithmetic.combine(self._call(), "average", values, weights, out).wait()
@@ -86,7 +90,7 @@ class InProcess:
     def average(self, copies: Sequence[Any], weights: ArrayLike | None, out: NDArray[Any] | None) -> Any:
         if not _averages.are_models(copies, out):
             return self.mean(_averages.terms_of(copies, value_of), weights, out)
-        models = _averages.Models(copies, self._short_mean(len(copies), weights))
+        models = _averages.Models(copies, self._short_sum(len(copies), weights, is_mean=True).of_entries)
         return models.average(functools.partial(self.mean, weights=weights))
 
     def nearest(self, a: ArrayLike, b: ArrayLike | None, options: _nearest.Options) -> Any:

@@ -3,6 +3,7 @@
 
 import contextlib
 import ctypes
+import functools
 import math
 import os
 import weakref
@@ -67,6 +68,7 @@ def ask_service(
         call_interruptibly(lambda: check(call(), library), discard)
 
 
+@functools.cache
 def machine_bytes() -> int:
     return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
 

@@ -88,14 +88,14 @@ def _wait(call: Call, found: Found) -> None:
         if str(error).startswith("too many matches"):
             raise MemoryError(f"{error}, or let `gradwire-coordinator nearest` write them to a file") from None
         raise
+    if not any(found.zero_rows[:]):
+        return
     counts = [
         f"{count} in {name} (the first is row {first})"
         for name, count, first in zip("ab", found.zero_rows, found.first_zero_row, strict=True)
         if count
     ]
-    if counts:
-        message = f"zero rows have the cosine similarity 0 with every row: {' and '.join(counts)}"
-        warn_caller(message, RuntimeWarning)
+    warn_caller(f"zero rows have the cosine similarity 0 with every row: {' and '.join(counts)}", RuntimeWarning)
 
 
 def _top_result(

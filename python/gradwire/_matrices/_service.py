@@ -179,8 +179,8 @@ class OwnService:
     def issue_warnings(self) -> None:
         """Issues the warnings that the service has printed since the previous call."""
         self._read_messages()
-        with contextlib.suppress(IndexError):  # Other threads take from the queue too.
-            while self._pending_warnings:
+        while self._pending_warnings:
+            with contextlib.suppress(IndexError):  # Other threads take from the queue too.
                 warn_caller(self._pending_warnings.popleft(), RuntimeWarning)
 
     def _relay_messages(self) -> None:

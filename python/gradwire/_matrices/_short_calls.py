@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Products and means of contiguous floats, which skip the description of a request: see python/native/matrices.
+"""Products and sums of contiguous floats, which skip the description of a request: see python/native/matrices.
 
 Each function returns None for anything else, including all that is invalid. A request then computes or refuses it.
 """
@@ -7,6 +7,7 @@ Each function returns None for anything else, including all that is invalid. A r
 import contextlib
 import ctypes
 import functools
+import itertools
 import math
 import operator
 import sys
@@ -17,23 +18,16 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 from .._cluster_binding import ShortProduct, ShortSum, local_api
-from ._values import FLOAT32, FLOAT64, is_file, may_be_file, real_array
+from ._values import FLOAT64, FLOATS, address_of, first_byte, is_file, may_be_file, real_array
 
-_FLOATS = (FLOAT32, FLOAT64)
 _ONE_THREAD_MAX = 1 << 20  # multiplications; finding the limit on threads would take a part of their time
 _RESULT_ELEMENTS_MAX = 1 << 28  # a request explains a larger one that does not fit
+_HUGE_PAGES_BYTES_MIN = 1 << 22  # NumPy asks for none for a smaller array
+_ALIGNMENT = 64
 
-_first_byte = ctypes.c_char.from_buffer
 _form_of = operator.attrgetter("shape", "dtype")
 
 Shape = tuple[int, ...]
-
-
-def _address(array: NDArray[Any]) -> int:
-    try:
-        return ctypes.addressof(_first_byte(array))  # This is several times as fast as the next line.
-    except (TypeError, ValueError):  # It is read-only, or in Fortran order.
-        return array.ctypes.data
 
 
 class _Product(NamedTuple):
@@ -52,7 +46,7 @@ def _is_transposed(shape: Shape, strides: Shape, item: int) -> bool | None:
 
 @functools.lru_cache(maxsize=256)
 def _plan_product(a: Shape, a_strides: Shape, b: Shape, b_strides: Shape, dtype: np.dtype[Any]) -> _Product | None:
-    if dtype not in _FLOATS or len(a) not in (1, 2) or len(b) not in (1, 2) or a[-1] != b[0]:
+    if dtype not in FLOATS or len(a) not in (1, 2) or len(b) not in (1, 2) or a[-1] != b[0]:
         return None
     m, n, k = math.prod(a[:-1]), math.prod(b[1:]), b[0]
     transposed = _is_transposed(a, a_strides, dtype.itemsize), _is_transposed(b, b_strides, dtype.itemsize)
@@ -81,15 +75,15 @@ def multiply(a: Any, b: Any, out: NDArray[Any] | None, limit: Callable[[], int],
         return None
     if is_large and (is_file(a) or is_file(b) or is_file(out)):
         return None
-    return out if compute(_address(a), _address(b), _address(out), limit() if is_large else 1, report) else None
+    return out if compute(address_of(a), address_of(b), address_of(out), limit() if is_large else 1, report) else None
 
 
 def _contiguous_addresses(arrays: list[NDArray[Any]]) -> list[Any] | None:
     """Returns None unless all are in C order."""
     try:
-        return list(map(ctypes.addressof, map(_first_byte, arrays)))
+        return list(map(ctypes.addressof, map(first_byte, arrays)))
     except (TypeError, ValueError):  # One is read-only, empty, or not in that order.
-        return list(map(_address, arrays)) if all(array.flags.c_contiguous for array in arrays) else None
+        return list(map(address_of, arrays)) if all(array.flags.c_contiguous for array in arrays) else None
 
 
 def _array_of(term: Any) -> Any:
@@ -101,14 +95,44 @@ def _array_of(term: Any) -> Any:
     return term
 
 
-class Mean:
-    """Weighted means of `count` terms each, such as those of a model's entries. Only one thread may use it."""
+class _Terms(NamedTuple):
+    arrays: list[NDArray[Any]]
+    addresses: list[Any]
 
-    def __init__(self, count: int, weights: ArrayLike | None, limit: Callable[[], int], report: Any) -> None:
+
+def _terms_of(given: list[Any]) -> _Terms | None:
+    arrays = given if type(given[0]) is np.ndarray else list(map(_array_of, given))
+    if set(map(type, arrays)) != {np.ndarray}:
+        return None
+    forms = list(map(_form_of, arrays))
+    if arrays[0].dtype not in FLOATS or forms.count(forms[0]) < len(forms):
+        return None
+    addresses = _contiguous_addresses(arrays)
+    if addresses is None or (may_be_file(arrays[0].nbytes) and any(map(is_file, arrays))):
+        return None
+    return _Terms(arrays, addresses)
+
+
+def _empty_like_each(arrays: list[NDArray[Any]]) -> list[NDArray[Any]]:
+    """Together they may get huge pages. The faults of small ones would take longer than the arithmetic."""
+    sizes = [(array.nbytes + _ALIGNMENT - 1) // _ALIGNMENT * _ALIGNMENT for array in arrays]
+    if sum(sizes) < _HUGE_PAGES_BYTES_MIN:
+        return [np.empty(array.shape, array.dtype) for array in arrays]
+    memory = np.empty(sum(sizes), np.uint8)
+    starts = itertools.accumulate(sizes, initial=0)
+    return [np.ndarray(array.shape, array.dtype, memory, start) for array, start in zip(arrays, starts, strict=False)]
+
+
+class Sum:
+    """Weighted sums or means of `count` terms each, such as those of a model's entries. Only one thread may use it."""
+
+    def __init__(
+        self, count: int, weights: ArrayLike | None, is_mean: bool, limit: Callable[[], int], report: Any
+    ) -> None:
         given = None if weights is None else real_array(weights)
         self._has_valid_weights = given is None or given.shape == (count,)
         self._addresses = (ctypes.c_void_p * count)()
-        self._sum = ShortSum(count=count, terms=self._addresses)
+        self._sum = ShortSum(count=count, terms=self._addresses, is_mean=is_mean)
         if given is not None and self._has_valid_weights:
             self._sum.weights = (ctypes.c_double * count)(*given.tolist())
         self._limit, self._report = limit, report
@@ -117,20 +141,25 @@ class Mean:
     def _threads(self) -> int:
         return self._limit()
 
-    def __call__(self, terms: list[Any]) -> NDArray[Any] | None:
-        if type(terms[0]) is not np.ndarray:
-            terms = list(map(_array_of, terms))
-        if set(map(type, terms)) != {np.ndarray} or not self._has_valid_weights:
+    def _compute(self, terms: _Terms, out: NDArray[Any]) -> bool:
+        self._addresses[:] = terms.addresses
+        self._sum.elements, self._sum.f64 = out.size, out.dtype == FLOAT64
+        threads = self._threads if out.size * len(terms.arrays) > _ONE_THREAD_MAX else 1
+        return bool(local_api().gradwire_compute_sum(self._sum, address_of(out), threads, self._report))
+
+    def __call__(self, given: list[Any]) -> NDArray[Any] | None:
+        terms = _terms_of(given) if self._has_valid_weights else None
+        if terms is None:
             return None
-        forms = list(map(_form_of, terms))
-        shape, dtype = forms[0]
-        if dtype not in _FLOATS or forms.count(forms[0]) < len(forms):
-            return None
-        addresses = _contiguous_addresses(terms)
-        if addresses is None or (may_be_file(terms[0].nbytes) and any(map(is_file, terms))):
-            return None
-        mean = np.empty(shape, dtype)
-        self._addresses[:] = addresses
-        self._sum.elements, self._sum.f64 = mean.size, dtype == FLOAT64
-        threads = self._threads if mean.size * len(terms) > _ONE_THREAD_MAX else 1
-        return mean if local_api().gradwire_compute_sum(self._sum, _address(mean), threads, self._report) else None
+        out = np.empty_like(terms.arrays[0], order="C")
+        return out if self._compute(terms, out) else None
+
+    def of_entries(self, given: dict[str, list[Any]]) -> dict[str, NDArray[Any]]:
+        """Leaves out the entries that need a request."""
+        if not self._has_valid_weights:
+            return {}
+        entries = {name: terms for name, each in given.items() if (terms := _terms_of(each))}
+        outs = _empty_like_each([terms.arrays[0] for terms in entries.values()])
+        return {
+            name: out for (name, terms), out in zip(entries.items(), outs, strict=True) if self._compute(terms, out)
+        }

@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import ctypes
 import functools
 import math
 from collections.abc import Hashable, Iterable, Mapping, Sequence
@@ -18,8 +19,11 @@ from . import _objects
 from ._memory import Handle
 
 FLOAT32, FLOAT64 = np.dtype(np.float32), np.dtype(np.float64)
+FLOATS = (FLOAT32, FLOAT64)
 _EXACT_INTEGER_MAX = 1 << 53  # in float64
 _FILE_BYTES = 1 << 20  # copying a smaller memmap costs less than finding its file
+
+first_byte = ctypes.c_char.from_buffer
 
 
 class ColumnNames(list[str]):
@@ -118,6 +122,13 @@ class Value:
                 shape.append(size)
                 strides.append(stride)
         return Value(self.source, self.dtype, tuple(shape) or (1,), tuple(strides) or (self.dtype.itemsize,))
+
+
+def address_of(array: NDArray[Any]) -> int:
+    try:
+        return ctypes.addressof(first_byte(array))  # This is several times as fast as the next line.
+    except (TypeError, ValueError):  # It is read-only, empty, or not in C order.
+        return array.ctypes.data
 
 
 def may_be_file(byte_count: int) -> bool:
@@ -237,6 +248,8 @@ def _to_array(value: Any) -> NDArray[Any]:
 
 
 def real_array(value: ArrayLike) -> NDArray[Any]:
+    if type(value) is np.ndarray and value.dtype in FLOATS:
+        return value
     is_plain = type(value) is np.ndarray and value.dtype.kind != "O"
     array = _tensors.with_standard_dtype(np.asarray(value) if is_plain else _to_array(value))
     if array.dtype.kind not in "biuf" or array.itemsize > 8:
@@ -278,6 +291,8 @@ def _refuse_large_integers(array: NDArray[Any]) -> None:
 
 def entry_value(name: str, entry: Any) -> Value:
     """Is value_of for an entry of a model, which its error names."""
+    if type(entry) is np.ndarray and entry.dtype in FLOATS:
+        return view_of(entry)
     try:
         value = value_of(entry)
         if name and _tensors.is_tensor(entry) and not entry.is_floating_point():

@@ -48,10 +48,14 @@ bool gradwire_compute_sum(const struct short_sum *sum, void *c, uint32_t threads
                   .m = 1,
                   .n = sum->elements,
                   .k = sum->count},
-        .data = {.operands[BLOCK_A] = shares, .c = c, .terms = sum->terms}};
+        .data = {.operands[BLOCK_A] = sum->is_mean ? shares : sum->weights,
+                 .c = c,
+                 .terms = sum->terms}};
     uintptr_t addresses = (uintptr_t)c;
 
-    if (sum->count > SERVICE_TERMS_MAX || !service_mean_shares(shares, sum->weights, sum->count))
+    if (sum->count > SERVICE_TERMS_MAX)
+        return false;
+    if (sum->is_mean && !service_mean_shares(shares, sum->weights, sum->count))
         return false;
     for (uint64_t i = 0; i < sum->count; i++)
         addresses |= (uintptr_t)sum->terms[i];

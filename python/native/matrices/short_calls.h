@@ -3,7 +3,7 @@
 #define COMPUTE_MATRICES_SHORT_CALLS_H
 
 /*
- * Products and means of contiguous floats, for which describing a request in Python would take
+ * Products and sums of contiguous floats, for which describing a request in Python would take
  * longer than the arithmetic.  They give the same bits as the calls of local_service.h.
  *
  * false: use those calls instead, because the work is long, an array is not aligned, or there was
@@ -28,8 +28,9 @@ COMPUTE_EXPORT bool gradwire_compute_product(const struct short_product *shape, 
 struct short_sum {
     uint64_t elements, count;
     const void *const *terms; /* (count) */
-    const double *weights;    /* (count), or NULL for equal ones; it is divided by their sum */
+    const double *weights;    /* (count), or NULL for equal ones in a mean */
     bool f64;
+    bool is_mean; /* the weights are divided by their sum */
 };
 
 COMPUTE_EXPORT bool gradwire_compute_sum(const struct short_sum *sum, void *c, uint32_t threads,
