@@ -398,13 +398,9 @@ static void keep_key(const struct options *o, uint8_t key[RDT_KEY_BYTES], char n
     char path[PATH_MAX], why[400] = "port 0 changes with each start";
     const char *colon = strrchr(o->address, ':');
     const bool has_fixed_port = colon && strtoul(colon + 1, NULL, 10) > 0;
-    char services[SERVICES_TEXT_MAX] = ""; /* a text that is cut is too long for a file name */
 
-    for (size_t i = 0; i < o->to.named.count; i++)
-        append(services, i > 0 ? "," : "", o->to.texts[i]);
-    for (size_t i = 0; i < o->from.named.count; i++)
-        append(services, ",from,", o->from.texts[i]);
-    if (has_fixed_port && saved_key_find(path, o->address, services, why, sizeof why) == 0) {
+    if (has_fixed_port &&
+        saved_key_find(path, o->address, &o->to, &o->from, why, sizeof why) == 0) {
         read_key(path, key);
         snprintf(note, NOTE_MAX, "a restart keeps this key, until you delete %s", path);
         return;

@@ -127,7 +127,7 @@ set_target_properties(names_from_file PROPERTIES C_VISIBILITY_PRESET default
   LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
 gradwire_script_test(NAME rdt_tunnel LABELS e2e TIMEOUT 180
   COMMAND ${here}/tunnel.py ${PROJECT_BINARY_DIR} Quick)
-gradwire_script_test(NAME rdt_tunnel_long LABELS e2e long TIMEOUT 300
+gradwire_script_test(NAME rdt_tunnel_long LABELS e2e long TIMEOUT 480
   COMMAND ${here}/tunnel.py ${PROJECT_BINARY_DIR} Long)
 
 # The gate has shorter tests of the same code.

@@ -96,9 +96,9 @@ class Case(unittest.TestCase):
     def listener(self, *options, port=0, **settings):
         return self.serve("--listen", f"127.0.0.1:{port}", "--to", self.target_port, *options, **settings)
 
-    def keyless_listener(self, port, **settings):
+    def keyless_listener(self, port, *options, **settings):
         """Its `key` is the one that it shows, and its `note` is the line after that."""
-        process = self.listener(port=port, key=None, **settings)
+        process = self.listener(*options, port=port, key=None, **settings)
         command = pathlib.Path(self.wait_for(process, r"cat (/proc/\S+)")[1]).read_text()
         process.key, process.note = re.match(r"RDT_KEY=(\w+)", command)[1], process.stderr.readline()
         return process
@@ -348,6 +348,21 @@ class Long(Case):
         third = self.restart(second)
         self.assertEqual(len({each.key for each in (on_any_port, first, second, third)}), 4)
 
+    def test_many_services_keep_their_key(self):
+        def key_for(last_port):
+            words = [word for i in range(31) for word in ("--to", f"service-{i}=127.0.0.1:{5000 + i}")]
+            listener = self.keyless_listener(port, *words[:-1], f"last={last_port}")
+            listener.terminate()
+            listener.wait()
+            return listener.key
+
+        first = self.listener()
+        first.terminate()
+        first.wait()
+        port = first.port
+        keys = [key_for(last_port) for last_port in (80, 81, 80)]
+        self.assertEqual([key == keys[0] for key in keys], [True, False, True])
+
     def test_a_listener_without_a_private_directory_warns_and_makes_a_new_key(self):
         listener = self.restart(self.listener())
         (self.state / "rdt-cat").chmod(0o777)
@@ -511,6 +526,36 @@ class Long(Case):
         self.wait_for(listener, "does not respond; TCP connections wait")
         client.send_signal(signal.SIGCONT)
         self.exchange(near, self.accept())
+
+    def test_a_silent_client_yields_its_service_and_then_its_place(self):
+        listener = self.serve("-l", "127.0.0.1:0", "--from", 0)
+        address, other_target = f"127.0.0.1:{listener.port}", self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        listener.port = int(self.wait_for(listener, r"^listening on .*:(\d+)")[1])
+        clients = []
+        for port in self.target_port, other_target.getsockname()[1], other_target.getsockname()[1]:
+            clients.append(self.start(address, "--to", port))
+            self.wait_for(clients[-1], "^connected")
+        self.assertRaises(subprocess.TimeoutExpired, listener.wait, 1)  # for their greetings
+        self.exchange(self.dial(listener), self.enterContext(other_target.accept()[0]))
+        for client in clients[1:]:
+            client.send_signal(signal.SIGSTOP)
+        self.assertRaises(subprocess.TimeoutExpired, listener.wait, 36)
+        self.exchange(*self.connect(listener))
+
+        for _ in range(64 - len(clients)):
+            self.wait_for(self.start(address, "--to", "other=1"), "^connected")
+        self.wait_for(listener, "does not respond, and the listener is full")
+        self.wait_for(self.start(address, "--to", "other=1"), "^connected")
+        self.exchange(*self.connect(listener))
+
+    def test_a_client_whose_parent_has_closed_both_pipes_delivers_its_input_and_ends(self):
+        client = self.start(f"127.0.0.1:{self.listener().port}", "--from", "-", stdio=subprocess.PIPE)
+        client.stdout.close()
+        client.stdin.write("request")
+        client.stdin.close()
+        self.assertEqual(read_all(self.accept()), b"request")
+        client.wait(60 + LIMIT_S)
+        self.ends(client, 1, "the connection was reset")
 
     def with_names(self, address):
         """Returns the file that holds the address of every name, and a wrapper that uses it."""

@@ -164,12 +164,18 @@ bool peer_add(struct peer *p, const char *service, int fd)
     return true;
 }
 
-void peer_watch_silence(struct peer *p, const char *name, uint64_t now_ns)
+bool peer_is_silent(const struct peer *p, uint64_t now_ns)
 {
     const uint64_t limit_ns = KEEPALIVE_IDLE_PING_NS + p->context->connect_ns;
+
+    return rdt_silence_ns(p->sender.ep, p->sender.conn, now_ns) > limit_ns;
+}
+
+void peer_watch_silence(struct peer *p, const char *name, uint64_t now_ns)
+{
     const bool was_silent = p->is_silent;
 
-    p->is_silent = rdt_silence_ns(p->sender.ep, p->sender.conn, now_ns) > limit_ns;
+    p->is_silent = peer_is_silent(p, now_ns);
     if (p->is_silent && !was_silent)
         log_failure("%s does not respond; TCP connections wait for it", name);
 }

@@ -20,7 +20,7 @@ struct peer {
     bool has_greeting;
     struct greeting greeting; /* the services that the peer offers */
     uint64_t opened_ns;
-    bool is_silent;                     /* it has missed a keep-alive for longer than connect_ns */
+    bool is_silent;                     /* as of the last peer_watch_silence */
     const char *failure;                /* NULL, or why this side has aborted the connection */
     uint64_t own_counts[SERVICES_MAX];  /* streams opened so far to each of the peer's services */
     uint64_t peer_counts[SERVICES_MAX]; /* and by the peer, to each of ours */
@@ -45,6 +45,9 @@ void peer_on_message(struct peer *p, const struct rdt_event *event, uint64_t now
 /* Opens a stream for an accepted socket, which it takes.  Fewer than PEER_STREAMS_MAX exist.
  * false: it has closed the socket, and printed why. */
 bool peer_add(struct peer *p, const char *service, int fd);
+
+/* Whether it has missed a keep-alive for longer than connect_ns. */
+bool peer_is_silent(const struct peer *p, uint64_t now_ns);
 
 /* Updates is_silent, and prints `name` when that becomes true.  PINGs wake the loop for it. */
 void peer_watch_silence(struct peer *p, const char *name, uint64_t now_ns);

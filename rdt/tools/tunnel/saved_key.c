@@ -9,15 +9,18 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+enum { DIGEST_BYTES = 16 };
+
 /* Follows the XDG Base Directory Specification, which ignores relative paths. */
 static bool name_directory(char path[PATH_MAX])
 {
+    enum { DIRECTORY_MAX = PATH_MAX - NAME_MAX };
     const char *state = getenv("XDG_STATE_HOME"), *home = getenv("HOME");
 
     if (state && state[0] == '/')
-        return snprintf(path, PATH_MAX, "%s/rdt-cat/", state) < PATH_MAX;
+        return snprintf(path, DIRECTORY_MAX, "%s/rdt-cat/", state) < DIRECTORY_MAX;
     if (home && home[0] == '/')
-        return snprintf(path, PATH_MAX, "%s/.local/state/rdt-cat/", home) < PATH_MAX;
+        return snprintf(path, DIRECTORY_MAX, "%s/.local/state/rdt-cat/", home) < DIRECTORY_MAX;
     return false;
 }
 
@@ -41,11 +44,47 @@ static const char *make_private_directory(char *path)
     return NULL;
 }
 
-int saved_key_find(char path[PATH_MAX], const char *address, const char *target, char *why,
-                   size_t why_cap)
+/* "HOST,ADDRESS,SERVICES", which the caller frees.  NULL: out of memory. */
+static char *describe_listener(const char *address, const struct services *to,
+                               const struct services *from)
 {
     char host[HOST_NAME_MAX + 1] = ""; /* machines may share a home directory */
+    char *text = NULL;
+    size_t len;
+    FILE *out = open_memstream(&text, &len);
 
+    if (!out)
+        return NULL;
+    gethostname(host, sizeof host - 1);
+    fprintf(out, "%s,%s", host, address);
+    for (size_t i = 0; i < to->named.count; i++)
+        fprintf(out, ",%s", to->texts[i]);
+    for (size_t i = 0; i < from->named.count; i++)
+        fprintf(out, ",from,%s", from->texts[i]);
+    if (fclose(out) == 0)
+        return text;
+    free(text);
+    return NULL;
+}
+
+/* A description that is no file name is replaced by its hash.  false: out of memory. */
+static bool name_file(char name[NAME_MAX + 1], const char *description)
+{
+    uint8_t digest[RDT_KEY_BYTES];
+
+    if (snprintf(name, NAME_MAX + 1, "%s.key", description) <= NAME_MAX && !strchr(name, '/'))
+        return true;
+    if (rdt_key_derive(digest, description, strlen(description)))
+        return false;
+    for (size_t i = 0; i < DIGEST_BYTES; i++)
+        name += sprintf(name, "%02x", digest[i]);
+    memcpy(name, ".key", sizeof ".key");
+    return true;
+}
+
+int saved_key_find(char path[PATH_MAX], const char *address, const struct services *to,
+                   const struct services *from, char *why, size_t why_cap)
+{
     if (!name_directory(path)) {
         snprintf(why, why_cap, "neither XDG_STATE_HOME nor HOME is an absolute path");
         return RDT_EINVAL;
@@ -56,14 +95,13 @@ int saved_key_find(char path[PATH_MAX], const char *address, const char *target,
         snprintf(why, why_cap, "%s: %s", path, problem);
         return RDT_ESYS;
     }
-    char *name = path + strlen(path);
-    const int name_cap = PATH_MAX - (int)strlen(path);
+    char *description = describe_listener(address, to, from);
+    const bool has_name = description && name_file(path + strlen(path), description);
 
-    gethostname(host, sizeof host - 1);
-    if (snprintf(name, (size_t)name_cap, "%s,%s,%s.key", host, address, target) >= name_cap ||
-        strchr(name, '/')) {
-        snprintf(why, why_cap, "the addresses do not form a file name");
-        return RDT_EINVAL;
+    free(description);
+    if (!has_name) {
+        snprintf(why, why_cap, "out of memory");
+        return RDT_ENOMEM;
     }
     return access(path, F_OK) == 0 ? 0 : rdt_key_create(path, why, why_cap);
 }

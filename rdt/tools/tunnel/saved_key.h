@@ -8,12 +8,14 @@
  * for one target must not reach a different one.
  */
 
+#include "services.h"
+
 #include <limits.h>
 #include <stddef.h>
 
 /* Names the file for the texts of --listen and the services, and creates it if it is missing.
- * RDT_ESYS or RDT_EINVAL, with one line in `why`. */
-int saved_key_find(char path[PATH_MAX], const char *address, const char *target, char *why,
-                   size_t why_cap);
+ * RDT_ESYS, RDT_ENOMEM or RDT_EINVAL, with one line in `why`. */
+int saved_key_find(char path[PATH_MAX], const char *address, const struct services *to,
+                   const struct services *from, char *why, size_t why_cap);
 
 #endif

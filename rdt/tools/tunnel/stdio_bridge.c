@@ -11,7 +11,10 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { BUFFER_BYTES = 64 << 10 };
+enum {
+    BUFFER_BYTES = 64 << 10,
+    CLOSED_OUTPUT_MS = 60000, /* as long as Linux remembers a closed TCP socket */
+};
 
 enum copy_end { COPY_COMPLETE, COPY_READ_FAILED, COPY_WRITE_FAILED };
 
@@ -47,6 +50,15 @@ static enum copy_end copy(int from_fd, int to_fd)
     return COPY_COMPLETE;
 }
 
+/* A write would show that the reader is gone, but the target may stay silent for ever. */
+static void hang_up_after_reader(void)
+{
+    struct pollfd output = {.fd = STDOUT_FILENO};
+
+    if (poll(&output, 1, -1) > 0 && poll(NULL, 0, CLOSED_OUTPUT_MS) == 0)
+        shutdown(bridge_fd, SHUT_RD);
+}
+
 static void *copy_input(void *unused)
 {
     if (copy(STDIN_FILENO, bridge_fd) == COPY_READ_FAILED) {
@@ -54,6 +66,7 @@ static void *copy_input(void *unused)
         _exit(EXIT_FAILURE);
     }
     shutdown(bridge_fd, SHUT_WR);
+    hang_up_after_reader();
     return unused;
 }
 

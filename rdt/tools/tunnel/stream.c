@@ -203,6 +203,8 @@ void stream_on_epoll(struct stream *s, uint32_t events)
     }
     if (events & EPOLLOUT)
         s->is_writable = true;
+    if (events & EPOLLHUP)
+        s->has_hung_up = true;
     if (events & EPOLLERR)
         set_broken(s);
 }
@@ -331,6 +333,8 @@ void stream_deliver(struct stream *s)
     if (s->state == STREAM_OPEN && !s->has_written_end)
         write_received(s);
     finish_if_ended(s);
+    if (s->state == STREAM_OPEN && s->has_hung_up && s->has_sent_end)
+        set_broken(s);
     if (s->state != STREAM_CLOSED && is_due(s, &s->reset))
         apply_reset(s);
     else if (s->state == STREAM_BROKEN && may_send_reset(s))

@@ -67,6 +67,7 @@ struct stream {
 
     /* From the peer to the socket. */
     bool is_writable;
+    bool has_hung_up; /* the program has ended both directions */
     bool has_written_end;
     uint32_t written_len; /* of the first chunk */
     struct reorder received;

@@ -36,7 +36,8 @@ struct tunnel {
     struct rdt_uring *driver;
     struct rdt_endpoint *ep;
     struct stream_context context;
-    struct client client;            /* unless it listens */
+    struct client client; /* unless it listens */
+    size_t clients_max;
     struct peer *peers[CLIENTS_MAX]; /* by the slot of their connection */
 };
 
@@ -173,6 +174,7 @@ static int open_endpoint(struct tunnel *t, char *why, size_t why_cap)
         err = derive_reset_key(t, &config);
     if (!err)
         err = open_within_memory(t, &config);
+    t->clients_max = config.connections_max;
     rdt_wipe(&config, sizeof config);
     return err;
 }
@@ -440,8 +442,19 @@ struct rdt_addr tunnel_target(const struct tunnel *t, size_t idx)
     return t->context.targets[idx].list[0];
 }
 
-/* The newest client that offers the service, which may replace one that has restarted, or NULL. */
-static struct peer *find_client(const struct tunnel *t, const char *service)
+/* A client that responds goes first.  Then the newer one does, since it may be the other's restart.
+ */
+static bool is_preferred(const struct peer *p, const struct peer *other, uint64_t now_ns)
+{
+    const bool is_silent = peer_is_silent(p, now_ns);
+
+    if (is_silent != peer_is_silent(other, now_ns))
+        return !is_silent;
+    return p->opened_ns > other->opened_ns;
+}
+
+/* The client that gets the service's new connections, or NULL. */
+static struct peer *find_client(const struct tunnel *t, const char *service, uint64_t now_ns)
 {
     struct peer *found = NULL;
 
@@ -449,10 +462,32 @@ static struct peer *find_client(const struct tunnel *t, const char *service)
         struct peer *p = t->peers[i];
 
         if (p && greeting_find(&p->greeting, service) >= 0 &&
-            (!found || p->opened_ns > found->opened_ns))
+            (!found || is_preferred(p, found, now_ns)))
             found = p;
     }
     return found;
+}
+
+/* A client that is gone keeps its place as long as one that sleeps, unless no other is free. */
+static void keep_a_place_free(struct tunnel *t, uint64_t now_ns)
+{
+    struct peer *quietest = NULL;
+    uint64_t longest_ns = 0;
+
+    for (size_t i = 0; i < t->clients_max; i++) {
+        struct peer *p = t->peers[i];
+
+        if (!p || p->failure)
+            return;
+        const uint64_t silence_ns = rdt_silence_ns(t->ep, p->sender.conn, now_ns);
+
+        if (silence_ns > longest_ns) {
+            quietest = p;
+            longest_ns = silence_ns;
+        }
+    }
+    if (quietest && peer_is_silent(quietest, now_ns))
+        peer_fail(quietest, "it does not respond, and the listener is full");
 }
 
 static uint64_t run_entrance(struct tunnel *t, struct entrance *e, uint64_t now_ns)
@@ -460,7 +495,7 @@ static uint64_t run_entrance(struct tunnel *t, struct entrance *e, uint64_t now_
     if (!e->has_pending)
         return RDT_FOREVER;
     if (t->config.listen)
-        return entrance_run(e, find_client(t, e->service), now_ns);
+        return entrance_run(e, find_client(t, e->service, now_ns), now_ns);
     if (t->client.state == CLIENT_READY)
         return entrance_run(e, t->client.peer, now_ns);
     return t->client.is_overdue ? entrance_run(e, NULL, now_ns) : RDT_FOREVER;
@@ -482,6 +517,7 @@ static uint64_t run_peers(struct tunnel *t, uint64_t now_ns)
         if (p->stream_count > 0 || p->is_silent)
             peer_watch_silence(p, p->name, now_ns);
     }
+    keep_a_place_free(t, now_ns);
     if (t->client.peer)
         peer_run(t->client.peer, now_ns);
     uint64_t until_ns = t->config.listen ? RDT_FOREVER : client_run(&t->client, now_ns);
