@@ -76,7 +76,7 @@ with gradwire.rdt.Listener("127.0.0.1:0", key_file=key) as listener:
     with gradwire.rdt.Endpoint.connect(listener.address, key_file=key) as client:
         client.send(bytes(100_000))
         server = listener.accept(10)
-        assert server.recv() == bytes(100_000)
+        assert server.receive() == bytes(100_000)
         print(client.stats()["cipher"])
 """
 AUTOLOAD = """
