@@ -117,7 +117,7 @@ def _in_chunks(columns: Sequence[NDArray[Any]]) -> Iterator[list[NDArray[Any]]]:
 
 def _write_numbers(file: BinaryIO, columns: Sequence[NDArray[Any]], item_bytes: int) -> None:
     for chunk in _in_chunks(columns):
-        file.write(np.ascontiguousarray(np.array(chunk, f"<f{item_bytes}").T).data)
+        file.write(np.stack(chunk, 1, dtype=f"<f{item_bytes}").data)
 
 
 def _write_text(file: BinaryIO, columns: Sequence[NDArray[Any]]) -> None:

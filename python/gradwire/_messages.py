@@ -97,10 +97,11 @@ def reword(text: str, scratch: Iterable[object]) -> str:
     resume = rf"'?{re.escape(str(program('coordinator')))}'? resume ({_WORD})((?: {_WORD})*)"
     text = re.sub(resume, lambda match: resume_call(shlex.split(match[1])[0], shlex.split(match[2])), text)
     for directory in scratch:
-        prefix = re.escape(f"{directory}/")
-        text = re.sub(rf"{prefix}config\.json(:\d+)*: ", "", text)
-        text = re.sub(rf"({prefix})?{_FRAME_PLACE}", _frame, text)
-        text = re.sub(rf"{prefix}([\w-]+\.\w+)", lambda match: _FILES.get(match[1], match[0]), text)
+        text = text.replace(f"{directory}/", "\0")  # A pattern with its name would be compiled for every call.
+        text = re.sub(r"\0config\.json(:\d+)*: ", "", text)
+        text = re.sub(rf"\0?{_FRAME_PLACE}", _frame, text)
+        text = re.sub(r"\0([\w-]+\.\w+)", lambda match: _FILES.get(match[1], match[0]), text)
+        text = text.replace("\0", f"{directory}/")
     text = re.sub(r"^(?:train|test)-[xy]\.npy(?=: )", lambda match: _FILES[match[0]], text)  # a note has no directory
     text = re.sub(rf"--set train\.init=({_WORD})", lambda match: f"init={shlex.split(match[1])[0]!r}", text)
     text = re.sub(rf"run init again with --set ([\w.]+)=({_WORD})", _estimator_settings, text)

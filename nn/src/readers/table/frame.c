@@ -392,13 +392,21 @@ static int grow(struct frame *frame)
 {
     assert(frame->width > 0);
 
-    const size_t capacity = frame->capacity + frame->capacity / 2 + 4;
+    const struct numbers *numbers = frame->body.numbers;
+    const bool reads_all = frame->load->source->limit == 0 && !frame->load->is_matrix;
+    /* Only the numbers prove that there are so many rows. */
+    const bool knows_rows =
+        numbers && !frame->cells && reads_all && 2 * numbers->count >= frame->width;
+    const size_t capacity =
+        knows_rows ? numbers->rows + 1 : frame->capacity + frame->capacity / 2 + 4;
     const size_t row_len = frame->width * sizeof *frame->cells;
     const int err = load_reserve(frame->load, (capacity - frame->capacity) * row_len);
 
     if (err)
         return err;
-    float *cells = realloc(frame->cells, capacity * row_len);
+    /* The first gives huge pages, on which it is much faster to follow a column. */
+    float *cells =
+        knows_rows ? nn_floats(capacity * frame->width) : realloc(frame->cells, capacity * row_len);
 
     if (!cells)
         return load_no_memory(frame->load);
