@@ -47,8 +47,8 @@ LAYERS = {
     "nn/src/formulas/":     (set(),                          PURE),
     # The back ends and their reference share the model and the formulas, and nothing else.
     "nn/src/reference/":    ({"nn/include/", "nn/src/formulas/"} | ENGINE_BASE, TEXT),
-    "nn/src/gpu/":          ({"nn/include/", "nn/src/formulas/", "nn/src/gpu/", "nn/src/dataset/augment.h",
-                              "nn/src/dataset/order.h"} | ENGINE_BASE, TEXT),
+    "nn/src/gpu/":          ({"nn/include/", "nn/src/formulas/", "nn/src/gpu/", "nn/src/dataset/augment.h"}
+                             | ENGINE_BASE, TEXT),
     "nn/src/gpu/kernels/":  ({"nn/src/formulas/"},           {"stdbool.h", "stdint.h", "host_dialect.h"}),
     "nn/src/gpu/drivers/opencl.c": ({"nn/include/", "nn/src/gpu/"} | ENGINE_BASE, TEXT | {"sched.h", "stdatomic.h"}),
     "nn/src/gpu/device.c":  ({"nn/include/", "nn/src/gpu/"}, PURE | {"unistd.h"}),

@@ -49,6 +49,7 @@ struct together {           /* the same of a group whose leaves go through the l
 struct leaves {
     struct leaves_config config;
     size_t parameters;
+    struct order *order; /* of the training samples */
     struct step_threads threads;
     struct nn_pool *pool; /* NULL: one thread */
     uint32_t owners;      /* leaves that can run at once: each in its own lane */
@@ -190,6 +191,10 @@ static int open_tables(struct leaves *leaves)
     /* However small its arena, a lane has tables of its own. */
     leaves->lanes_max = min32(within_budget(leaves, lane_bytes), THREAD_POOL_MAX);
     leaves->stack_size = fold_stack_size(pieces);
+    leaves->order = malloc(sizeof *leaves->order);
+    if (!leaves->order)
+        return NN_ENOMEM;
+    order_init(leaves->order, config->seed, config->schedule.samples);
     leaves->lanes = calloc(leaves->lanes_max, sizeof *leaves->lanes);
     leaves->stacks = nn_floats(config->threads * leaves->stack_size);
     leaves->leaf_results = calloc(pieces + 1, sizeof *leaves->leaf_results);
@@ -280,6 +285,7 @@ void leaves_free(struct leaves *leaves)
     free(leaves->leaf_results);
     nn_floats_free(leaves->stacks);
     free(leaves->lanes);
+    free(leaves->order);
     free(leaves);
 }
 
@@ -357,7 +363,7 @@ static struct nn_batch gather(const struct leaves *leaves, const struct sample_b
     const struct slice slice =
         schedule_piece(&config->schedule, work->batch, leaves->fold.group.first + idx);
 
-    return samples_for_training(buffers, config, work, slice, &leaves->threads);
+    return samples_for_training(buffers, config, leaves->order, work, slice, &leaves->threads);
 }
 
 static void forward(struct leaves *leaves, struct lane *lane, uint32_t idx)
@@ -461,6 +467,8 @@ void leaves_begin(struct leaves *leaves, const struct leaves_work *work, float *
     const struct slice samples = leaves_slice(&leaves->config.schedule, work->batch, work->span);
 
     set_work(leaves, work);
+    if (!work->synthetic)
+        order_prepare(leaves->order, work->epoch);
     step_threads_begin_step(&leaves->threads, work->synthetic ? 0 : samples.count);
     memcpy(fold->sums, grads, fold->parts_count * sizeof *grads);
     leaves->paused = 0;

@@ -116,7 +116,7 @@ static void invent_values(float *x, size_t count)
 }
 
 struct nn_batch samples_for_training(const struct sample_buffers *buffers,
-                                     const struct leaves_config *config,
+                                     const struct leaves_config *config, struct order *order,
                                      const struct leaves_work *work, struct slice slice,
                                      const struct step_threads *threads)
 {
@@ -131,9 +131,7 @@ struct nn_batch samples_for_training(const struct sample_buffers *buffers,
         memset(buffers->labels, 0, slice.count * sizeof *buffers->labels);
         return (struct nn_batch){.x = buffers->x, .labels = buffers->labels, .count = slice.count};
     }
-    for (uint32_t i = 0; i < slice.count; i++)
-        buffers->ids[i] =
-            nn_order(config->seed, work->epoch, config->schedule.samples, slice.position + i);
+    order_samples(order, work->epoch, slice.position, slice.count, buffers->ids);
     struct nn_batch batch = gather(&request, threads);
 
     if (config->augment.channels > 0)

@@ -4,6 +4,7 @@
 
 /* Gathers and augments the samples of one leaf, with the help of idle threads. */
 
+#include <nn/internal/order.h>
 #include <train/leaves.h>
 
 /* Room for the samples of one leaf. */
@@ -19,9 +20,10 @@ int samples_open(struct sample_buffers *buffers, const struct nn_model *model, s
 void samples_close(struct sample_buffers *buffers);
 
 /* The training samples at this place in the epoch's order, or invented ones if the work is
- * synthetic.  They must be held.  The batch points into the buffers. */
+ * synthetic.  They must be held, and `order` prepared for the epoch.  The batch points into the
+ * buffers. */
 struct nn_batch samples_for_training(const struct sample_buffers *buffers,
-                                     const struct leaves_config *config,
+                                     const struct leaves_config *config, struct order *order,
                                      const struct leaves_work *work, struct slice slice,
                                      const struct step_threads *threads);
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "nn/src/dataset/order.h"
+#include "nn/internal/order.h"
 
 #include <check.h>
 #include <stdlib.h>

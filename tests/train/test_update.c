@@ -115,6 +115,7 @@ START_TEST(samples__threads_gather_and_augment_a_leaf_as_one_does)
 
     open_problem();
     struct leaves_config config = *leaves_config(leaves);
+    static struct order order;
     float *x = nn_floats((size_t)INPUTS * SAMPLES);
 
     config.augment = (struct body_augment){
@@ -125,8 +126,9 @@ START_TEST(samples__threads_gather_and_augment_a_leaf_as_one_does)
                      0);
     nn_augment(&augment, &config.normalize, 2, ids, SAMPLES, x);
     ck_assert_int_eq(samples_open(&buffers, problem->model, SAMPLES), 0);
+    order_init(&order, config.seed, config.schedule.samples);
     const struct nn_batch batch =
-        samples_for_training(&buffers, &config, &(struct leaves_work){.epoch = 2},
+        samples_for_training(&buffers, &config, &order, &(struct leaves_work){.epoch = 2},
                              (struct slice){0, SAMPLES}, leaves_threads(leaves));
 
     ck_assert_mem_eq(batch.x, x, sizeof *x * INPUTS * SAMPLES);

@@ -9,7 +9,7 @@
  * is a bijection of [0, count).  The domain is below four times count: fewer than four turns are
  * expected.
  */
-#include "order.h"
+#include "nn/internal/order.h"
 
 #include "../base/sizes.h"
 
@@ -91,6 +91,14 @@ static void fill_table(struct order *order, uint64_t epoch, unsigned half)
     order->has_table = true;
 }
 
+void order_prepare(struct order *order, uint64_t epoch)
+{
+    const unsigned half = half_bits(order->count);
+
+    if (half <= ORDER_TABLE_BITS && (!order->has_table || order->epoch != epoch))
+        fill_table(order, epoch, half);
+}
+
 static uint64_t feistel_by_table(const struct order *order, unsigned half, uint64_t value)
 {
     const uint16_t *table = order->table;
@@ -142,8 +150,7 @@ void order_samples(struct order *order, uint64_t epoch, uint64_t position, size_
             ids[i] = nn_order(order->seed, epoch, order->count, position + i);
         return;
     }
-    if (!order->has_table || order->epoch != epoch)
-        fill_table(order, epoch, half);
+    order_prepare(order, epoch);
     for (size_t first = 0; first < count; first += WALKS)
         walk_together(order, half, position + first, size_min(count - first, WALKS), ids + first);
 }

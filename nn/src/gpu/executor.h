@@ -6,8 +6,8 @@
  * A model on a device.  It has one allocation there: the resident regions, the memory of the
  * program that is running, streamed samples, and the samples that stay.
  */
-#include "../dataset/order.h"
 #include "kernels/hash_jobs.h"
+#include "nn/internal/order.h"
 #include "program.h"
 #include "rows.h"
 
