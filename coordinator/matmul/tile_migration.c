@@ -127,7 +127,8 @@ static int summarize_log(struct stored_product *product)
 {
     const struct earlier_work *work = &product->earlier;
     const struct stored_tiles *stored = &work->stored;
-    const struct record_file file = {product->matches.fd, is_stopped, NULL, work->plan.salt};
+    const struct record_file file = {
+        .fd = product->matches.fd, .is_cancelled = is_stopped, .salt = work->plan.salt};
     struct match_chunk chunk = {.matches = NULL};
     struct match_log *log = NULL;
     uint64_t intact_end = 0;

@@ -32,8 +32,12 @@ struct match_store {
 int match_store_open(struct match_store **out, const struct match_store_config *config)
 {
     const struct block *block = &config->block;
-    const struct record_file file = {config->fd, config->is_cancelled, config->context,
-                                     config->salt};
+    const struct record_file file = {.fd = config->fd,
+                                     .is_cancelled = config->is_cancelled,
+                                     .context = config->context,
+                                     .salt = config->salt,
+                                     .memory = config->memory,
+                                     .memory_len = top_table_len(block)};
 
     if (block->search.top > MATCH_STORE_TOP_MAX)
         return EINVAL;
@@ -45,8 +49,10 @@ int match_store_open(struct match_store **out, const struct match_store_config *
     store->search = config->distinct ? config->distinct : &store->unreduced;
     store->form = config->form;
     store->tiling = config->tiling;
-    store->sorted = (struct record_file){config->scratch_fd, config->is_cancelled, config->context,
-                                         config->salt};
+    store->sorted = (struct record_file){.fd = config->scratch_fd,
+                                         .is_cancelled = config->is_cancelled,
+                                         .context = config->context,
+                                         .salt = config->salt};
     const int err = block->search.top > 0
                         ? top_table_open(&store->table, block, file, config->tiling)
                         : match_log_open(&store->log, block, file, config->tiling);

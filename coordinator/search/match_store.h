@@ -28,10 +28,11 @@ struct match_store_config {
     struct block block;                     /* of all tiles together */
     const struct distinct_search *distinct; /* optional and borrowed: what that block stands for */
     enum search_form form;
-    int fd;                              /* empty, or left by the same search */
-    int scratch_fd;                      /* for sorting, and overwritten; not used with `top` */
-    struct tiling tiling;                /* all 0 if the caller will not resume */
-    uint64_t salt;                       /* for the checksums */
+    int fd;               /* empty, or left by the same search */
+    int scratch_fd;       /* for sorting, and overwritten; not used with `top` */
+    uint8_t *memory;      /* optional, with `top`: match_store_disk_len zeros, instead of `fd` */
+    struct tiling tiling; /* all 0 if the caller will not resume */
+    uint64_t salt;        /* for the checksums */
     bool (*is_cancelled)(void *context); /* optional; ends long calls with ECANCELED */
     void *context;
 };

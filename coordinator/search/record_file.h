@@ -16,6 +16,9 @@ struct record_file {
     bool (*is_cancelled)(void *context); /* optional; reads then fail with ECANCELED */
     void *context;
     uint64_t salt; /* for the checksums of its contents */
+    /* Optional and borrowed.  It starts zeroed, takes the place of `fd`, and has a fixed length. */
+    uint8_t *memory;
+    size_t memory_len;
 };
 
 /* The number of whole records. */

@@ -14,7 +14,6 @@
 #include <inttypes.h>
 #include <math.h>
 #include <stdlib.h>
-#include <sys/mman.h>
 #include <unistd.h>
 
 enum {
@@ -52,6 +51,7 @@ struct call_search {
     struct service_reply refusal; /* by `prepare` */
     struct matrix_service *service;
     int files[STORE_FILES]; /* -1: none */
+    uint8_t *memory;        /* of a small store, instead of those */
     struct match_store *store;
     struct match_io store_io;
     bool is_direct; /* each tile has the final matches of its rows, so there is no store */
@@ -344,10 +344,14 @@ static bool open_store(struct call_search *search, double expected, struct servi
         reply_fail(reply, SERVICE_FULL, "cannot keep the matches in the service's TMPDIR: %s", why);
         return false;
     }
-    for (size_t i = 0; i < (has_top ? 1 : STORE_FILES); i++) {
+    search->memory = is_small ? calloc(1, len) : NULL;
+    if (is_small && !search->memory) {
+        reply_fail_io(reply, "keep the matches", ENOMEM);
+        return false;
+    }
+    for (size_t i = 0; !is_small && i < (has_top ? 1 : STORE_FILES); i++) {
         if (matrix_service_may_open_file(search->service))
-            search->files[i] =
-                is_small ? memfd_create("gradwire", MFD_CLOEXEC) : snapshot_create(0);
+            search->files[i] = snapshot_create(0);
         if (search->files[i] < 0) {
             fail_store(reply, errno);
             return false;
@@ -359,6 +363,7 @@ static bool open_store(struct call_search *search, double expected, struct servi
                                               .form = search->form,
                                               .fd = search->files[0],
                                               .scratch_fd = search->files[1],
+                                              .memory = search->memory,
                                               .is_cancelled = is_cancelled,
                                               .context = search->operation};
     int err = match_store_open(&search->store, &config);
@@ -642,5 +647,6 @@ void call_search_close(struct call_search *search)
         close(search->files[i]);
         search->service->files--;
     }
+    free(search->memory);
     free(search);
 }
