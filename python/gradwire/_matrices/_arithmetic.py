@@ -15,7 +15,7 @@ from . import _alignment
 from ._call import RANK_MAX, Call, Pending, dtype_code
 from ._memory import result_array
 from ._small_integers import factor_dtypes
-from ._values import Value, check_out, common_shape, is_file, real_array, result_dtype, view_of
+from ._values import FLOATS, Value, check_out, common_shape, is_file, real_array, result_dtype, view_of
 
 _FILE_RUN_BYTES_MIN = 1 << 10  # each run of a result's elements in a file takes one system call
 
@@ -105,7 +105,27 @@ def _is_transposed_copy(left: Value, right: Value) -> bool:
     return np.array_equal(first, second) or np.array_equal(first, second, equal_nan=True)
 
 
+def _is_plain_vector_product(matrix: Value, vector: Value) -> bool:
+    """Whether nothing needs to be aligned, converted or broadcast."""
+    has_shapes = len(matrix.shape) == 2 and matrix.shape[1:] == vector.shape and 0 not in matrix.shape
+    has_same_floats = matrix.dtype == vector.dtype and matrix.dtype in FLOATS
+    return has_shapes and has_same_floats and not vector.axes and 0 not in matrix.strides + vector.strides
+
+
+def _multiply_vector(call: Call, matrix: Value, vector: Value) -> Pending[NDArray[Any]]:
+    """A solver repeats this product, and the general steps would take as long as the arithmetic of a small one."""
+    (m, k), is_transposed = matrix.shape, matrix.is_transposed
+    out = result_array(call.connection, (m,), matrix.dtype)
+    left = call.add_operand(matrix.swapped() if is_transposed else matrix, matrix.dtype)
+    right = call.add_operand(vector, matrix.dtype)
+    left.transposed, left.broadcast, right.broadcast = is_transposed, True, True
+    _send(call, "matmul", Args(batch=1, m=m, n=1, k=k), out)
+    return call.returning(out)
+
+
 def multiply(call: Call, left: Value, right: Value, out: NDArray[Any] | None) -> Pending[NDArray[Any]]:
+    if out is None and _is_plain_vector_product(left, right):
+        return _multiply_vector(call, left, right)
     if not left.shape or not right.shape or left.shape[-1] != right.shape[-2:][0]:
         raise InputError(f"cannot multiply the shapes {left.shape} and {right.shape}")
     stack, dtype = common_shape(left.shape[:-2], right.shape[:-2]), result_dtype((left, right))
