@@ -285,7 +285,8 @@ class Cluster:
 
         A model is a list, tuple or dictionary of arrays or tensors, and may be nested. The mean has the form of the
         first model, and each entry keeps its kind, device and floating-point type. An integer tensor, such as a counter
-        in a `state_dict`, is rounded and keeps its type. `out` is only for arrays.
+        in a `state_dict`, is rounded and keeps its type. The entries may be views of one allocation. `out` is only for
+        arrays.
 
         Raises InputError if the keys or the shapes differ. Nothing is broadcast.
         """
