@@ -57,6 +57,10 @@ START_TEST(reorder__sorts_frames_across_the_wrap_and_refuses_copies)
 
     for (size_t i = 0; i < sizeof arrivals / sizeof arrivals[0]; i++) {
         ck_assert_int_eq(insert(&r, first + arrivals[i]), 0);
+        struct iovec parts[8];
+
+        ck_assert_uint_eq(reorder_gather(&r, parts, 8), ready_counts[i] - taken);
+        ck_assert_uint_eq(reorder_gather(&r, parts, 1), ready_counts[i] > taken);
         for (; reorder_peek(&r); reorder_pop(&r))
             ck_assert_uint_eq(reorder_peek(&r)->seq, (uint32_t)(first + taken++));
         ck_assert_uint_eq(taken, ready_counts[i]);

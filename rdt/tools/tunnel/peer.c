@@ -180,7 +180,7 @@ void peer_watch_silence(struct peer *p, const char *name, uint64_t now_ns)
         log_failure("%s does not respond; TCP connections wait for it", name);
 }
 
-/* The streams take turns of one frame. */
+/* The streams take turns of one read. */
 static void send_bulk(struct peer *p)
 {
     size_t idle_count = 0;

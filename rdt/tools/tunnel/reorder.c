@@ -70,6 +70,16 @@ const struct chunk *reorder_peek(const struct reorder *r)
     return r->last_ready ? r->head : NULL;
 }
 
+size_t reorder_gather(struct reorder *r, struct iovec *parts, size_t cap)
+{
+    const struct chunk *end = *first_unready(r);
+    size_t count = 0;
+
+    for (struct chunk *chunk = r->head; chunk != end && count < cap; chunk = chunk->next)
+        parts[count++] = (struct iovec){.iov_base = chunk->bytes, .iov_len = chunk->len};
+    return count;
+}
+
 void reorder_pop(struct reorder *r)
 {
     struct chunk *chunk = r->head;

@@ -11,6 +11,8 @@
 
 #include "frame.h"
 
+#include <sys/uio.h>
+
 struct chunk {
     struct chunk *next;
     uint32_t seq;
@@ -33,6 +35,10 @@ int reorder_insert(struct reorder *r, const struct tunnel_frame *frame);
 
 /* The next chunk in order, which is valid until reorder_pop, or NULL. */
 const struct chunk *reorder_peek(const struct reorder *r);
+
+/* Points `parts` to the next chunks in order, and returns their count. */
+size_t reorder_gather(struct reorder *r, struct iovec *parts, size_t cap);
+
 void reorder_pop(struct reorder *r);
 
 #endif

@@ -13,6 +13,8 @@
 
 enum {
     INTERACTIVE_BYTES = 64 << 10,
+    READ_FRAMES_MAX = 4,
+    WRITE_FRAMES_MAX = 64,
     /* An empty socket counts as a pause only if less than this is unacknowledged. */
     PAUSE_UNACKED_BYTES = 16 << 10,
 };
@@ -259,12 +261,17 @@ int stream_on_frame(struct stream *s, const struct tunnel_frame *frame)
 
 /* ---------- from the peer to the socket ---------- */
 
-static void write_chunk(struct stream *s, const struct chunk *chunk)
+static void write_chunks(struct stream *s)
 {
     const struct window_time time = {.now_ns = s->sender->now_ns,
                                      .rtt_ns = s->sender->stats.rtt_smoothed_ns};
+    struct iovec parts[WRITE_FRAMES_MAX];
+    const size_t count = reorder_gather(&s->received, parts, WRITE_FRAMES_MAX);
+
+    parts[0].iov_base = (uint8_t *)parts[0].iov_base + s->written_len;
+    parts[0].iov_len -= s->written_len;
     const ssize_t len =
-        send(s->fd, chunk->bytes + s->written_len, chunk->len - s->written_len, MSG_NOSIGNAL);
+        sendmsg(s->fd, &(struct msghdr){.msg_iov = parts, .msg_iovlen = count}, MSG_NOSIGNAL);
 
     if (len >= 0)
         s->written_len += (uint32_t)len;
@@ -272,17 +279,17 @@ static void write_chunk(struct stream *s, const struct chunk *chunk)
         s->is_writable = false;
     else
         set_broken(s);
-    if (s->written_len == chunk->len) {
-        window_on_consumed(&s->window, chunk->len, time);
+    for (const struct chunk *c; (c = reorder_peek(&s->received)) && c->len <= s->written_len;) {
+        s->written_len -= c->len;
+        window_on_consumed(&s->window, c->len, time);
         reorder_pop(&s->received);
-        s->written_len = 0;
     }
 }
 
 static void write_received(struct stream *s)
 {
     while (s->state == STREAM_OPEN && s->is_writable && reorder_peek(&s->received))
-        write_chunk(s, reorder_peek(&s->received));
+        write_chunks(s);
     if (s->state != STREAM_OPEN)
         return;
     if (is_due(s, &s->end) && !reorder_peek(&s->received)) {
@@ -343,6 +350,21 @@ void stream_deliver(struct stream *s)
 
 /* ---------- from the socket to the peer ---------- */
 
+static size_t smaller(size_t a, size_t b)
+{
+    return a < b ? a : b;
+}
+
+/* Each read makes the kernel acknowledge, and run the program's TCP, so reads should be few. */
+static size_t choose_read_len(const struct stream *s, enum tunnel_channel channel)
+{
+    const size_t frame_cost = TUNNEL_DATA_MAX + TUNNEL_DATA_OVERHEAD;
+
+    if (channel == TUNNEL_CHANNEL_BULK && s->credit_bytes >= READ_FRAMES_MAX * frame_cost)
+        return (size_t)READ_FRAMES_MAX * TUNNEL_DATA_MAX;
+    return smaller(s->credit_bytes, frame_cost) - TUNNEL_DATA_OVERHEAD;
+}
+
 static void send_data(struct stream *s, enum tunnel_channel channel, const uint8_t *data,
                       uint32_t len)
 {
@@ -361,16 +383,16 @@ bool stream_send(struct stream *s, enum tunnel_channel channel)
 {
     const bool has_socket = s->state == STREAM_OPEN || s->state == STREAM_BROKEN;
     const bool may_use_channel = channel == TUNNEL_CHANNEL_BULK || s->interactive_bytes > 0;
-    uint8_t data[TUNNEL_DATA_MAX];
+    static uint8_t data[READ_FRAMES_MAX * TUNNEL_DATA_MAX]; /* one thread runs all streams */
 
     if (!has_socket || !s->is_readable || s->has_sent_end || !has_credit(s) || !may_use_channel ||
         !sender_has_capacity(s->sender, channel))
         return false;
-    const size_t allowed = s->credit_bytes - TUNNEL_DATA_OVERHEAD;
-    const ssize_t len = recv(s->fd, data, allowed < sizeof data ? allowed : sizeof data, 0);
+    const ssize_t len = recv(s->fd, data, choose_read_len(s, channel), 0);
 
     if (len > 0) {
-        send_data(s, channel, data, (uint32_t)len);
+        for (size_t at = 0; at < (size_t)len; at += TUNNEL_DATA_MAX)
+            send_data(s, channel, data + at, (uint32_t)smaller((size_t)len - at, TUNNEL_DATA_MAX));
         sockets_on_read(s->fd, &s->intake, (uint32_t)len, s->sender->now_ns);
     } else if (s->state == STREAM_BROKEN || (len < 0 && errno != EAGAIN)) {
         reset(s,

@@ -100,7 +100,7 @@ int stream_on_frame(struct stream *s, const struct tunnel_frame *frame);
  * credit, and closes the socket at the end. */
 void stream_deliver(struct stream *s);
 
-/* Sends one frame from the socket on this channel.  false: it has none for that channel now. */
+/* Reads the socket once, and sends that on this channel.  false: it has no data for it now. */
 bool stream_send(struct stream *s, enum tunnel_channel channel);
 
 #endif

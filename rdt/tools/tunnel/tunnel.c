@@ -8,6 +8,7 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <malloc.h>
 #include <rdt/key.h>
 #include <rdt/tcp.h>
 #include <signal.h>
@@ -190,6 +191,14 @@ static void raise_descriptor_limit(void)
     setrlimit(RLIMIT_NOFILE, &limit);
 }
 
+/* glibc would return the pages of each burst of frames to the kernel, and fault them in again. */
+static void keep_freed_memory(void)
+{
+#ifdef M_TRIM_THRESHOLD
+    mallopt(M_TRIM_THRESHOLD, 2 * TUNNEL_CREDIT_MAX);
+#endif
+}
+
 static int open_next_entrance(struct tunnel *t, char *why, size_t why_cap)
 {
     const size_t idx = t->entrance_count;
@@ -253,6 +262,7 @@ int tunnel_open(struct tunnel **out, const struct tunnel_config *config, char *w
     t->config = *config;
     t->context.epoll_fd = -1;
     raise_descriptor_limit();
+    keep_freed_memory();
     int err = resolve_all(t, why, why_cap);
 
     if (!err)
