@@ -4,7 +4,7 @@
 It needs root, and Debian's kcptun for that side. In each round, the client makes 100 requests of 20 kB on one
 connection and 20 on new connections, and downloads 20 MB. The link's bytes are those that both nodes have sent by then,
 for 22.4 MB of payload. The client then repeats the small request during a second download. A round takes about a
-minute.
+minute. With --tail, a round has only the 100 requests, and takes about 7 s for each side.
 """
 
 import argparse
@@ -95,6 +95,11 @@ def percentile_95(times: list[float]) -> float:
     return sorted(times)[(95 * len(times) - 1) // 100]
 
 
+def measure_tail(side: str) -> Figures:
+    kept = connect_when_ready(side)
+    return {side: percentile_95([fetch_ms(kept, SMALL_BYTES) for _ in range(100)])}
+
+
 def measure_alone(side: str) -> Figures:
     kept = connect_when_ready(side)
     times = [fetch_ms(kept, SMALL_BYTES) for _ in range(100)]
@@ -115,6 +120,9 @@ def measure_beside_download(side: str) -> Figures:
             times.append(fetch_ms(kept, SMALL_BYTES))
         download.result()
     return {"Beside a download, median": statistics.median(times), "Its 95th percentile": percentile_95(times)}
+
+
+MEASUREMENTS = {"tail": measure_tail, "alone": measure_alone, "beside": measure_beside_download}
 
 
 def net(*words: str) -> str:
@@ -138,13 +146,19 @@ def running(side: str, link: str) -> Iterator[str]:
             net("down", name)
 
 
+def run_client(name: str, side: str, role: str) -> Figures:
+    figures: Figures = json.loads(
+        net("exec", name, "0", "--", sys.executable, __file__, "--side", side, "--role", role)
+    )
+    return figures
+
+
 def run_round(side: str, link: str) -> Figures:
     with running(side, link) as name:
-        client = ("exec", name, "0", "--", sys.executable, __file__, "--side", side, "--role")
-        figures: Figures = json.loads(net(*client, "alone"))
+        figures = run_client(name, side, "alone")
         counters = json.loads(net("show", name, "--json"))["counters"]
         figures["On the link, MB"] = sum(node["bytes"] for node in counters) / 1e6
-        figures.update(json.loads(net(*client, "beside")))
+        figures.update(run_client(name, side, "beside"))
         return figures
 
 
@@ -156,22 +170,37 @@ def race(sides: list[str], link: str, round_count: int) -> list[Row]:
     ]
 
 
+def race_tails(sides: list[str], link: str, seed: int) -> Row:
+    times_ms: Figures = {}
+    for side in sides:
+        with running(side, f"seed={seed},{link}") as name:
+            times_ms |= run_client(name, side, "tail")
+    row = {"Seed": str(seed)} | {side: f"{times_ms[side]:.1f}" for side in sides}
+    if {"kcptun", "rdt-cat"} <= times_ms.keys():
+        row["kcptun / rdt-cat"] = f"{times_ms['kcptun'] / times_ms['rdt-cat']:.2f}"
+    return row
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--link", default="rate=50mbit,delay=20ms,loss=5%", help="default: %(default)s")
     parser.add_argument("--side", action="append", choices=SIDES, help="repeatable (default: all)")
     parser.add_argument("--rounds", type=int, default=2, help="each with a different seed (default 2)")
-    parser.add_argument("--role", choices=("server", "alone", "beside"), help=argparse.SUPPRESS)
+    parser.add_argument("--tail", action="store_true", help="show only the 95th percentile, for each round")
+    parser.add_argument("--role", choices=("server", *MEASUREMENTS), help=argparse.SUPPRESS)
     args = parser.parse_args()
     sides = args.side or list(SIDES)
     if args.role == "server":
         serve()
     elif args.role:
-        print(json.dumps((measure_alone if args.role == "alone" else measure_beside_download)(sides[0])))
+        print(json.dumps(MEASUREMENTS[args.role](sides[0])))
     elif args.rounds < 1:
         parser.error(f"--rounds is {args.rounds}; the minimum is 1")
     elif missing := [command[0] for side in sides for command in SIDES[side] if not shutil.which(command[0])]:
         parser.error(f"{missing[0]} is missing; build or install it, or choose other sides with --side")
+    elif args.tail:
+        rows = [race_tails(sides, args.link, seed) for seed in range(1, args.rounds + 1)]
+        show(f"The 95th percentile of 100 requests at {args.link}, ms", rows)
     else:
         show(f"HTTP at {args.link}", race(sides, args.link, args.rounds))
 
