@@ -466,10 +466,14 @@ class Long(Case):
         self.assertRaises(ConnectionError, talking[1].sendall, bytes(1 << 26))
 
     def test_a_program_writes_little_ahead_of_a_slow_link(self):
-        _, client = self.tunnel("--rate-limit", "1mbit")
+        # Linux remembers reordering for each pair of addresses, and then gives larger send buffers.
+        host, slow = "127.0.0.9", ("--rate-limit", "1mbit")
+        self.target = self.enterContext(socket.create_server((host, 0)))
+        listener = self.serve("--listen", "127.0.0.1:0", "--to", f"{host}:{self.target.getsockname()[1]}", *slow)
+        client = self.serve(f"127.0.0.1:{listener.port}", "--from", f"{host}:0", *slow)
         self.target.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, b"reno")  # BBR takes a larger buffer
         for step in 1, -1:
-            writer, reader = self.connect(client)[::step]
+            writer, reader = (self.enterContext(socket.create_connection((host, client.port))), self.accept())[::step]
             writer.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, b"reno")
             writer.setblocking(False)
             ahead = 0
