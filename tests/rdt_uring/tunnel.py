@@ -549,8 +549,8 @@ class Long(Case):
         for _ in range(64 - len(clients)):
             self.wait_for(self.start(address, "--to", "other=1"), "^connected")
         self.wait_for(listener, "does not respond, and the listener is full")
+        self.exchange(*self.connect(listener))  # The place is free once the listener has sent its last packet.
         self.wait_for(self.start(address, "--to", "other=1"), "^connected")
-        self.exchange(*self.connect(listener))
 
     def test_a_client_whose_parent_has_closed_both_pipes_delivers_its_input_and_ends(self):
         client = self.start(f"127.0.0.1:{self.listener().port}", "--from", "-", stdio=subprocess.PIPE)
