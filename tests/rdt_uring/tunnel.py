@@ -83,10 +83,11 @@ class Case(unittest.TestCase):
         return process
 
     def wait_for(self, process, pattern):
+        line = ""
         for line in process.stderr:
             if match := re.search(pattern, line):
                 return match
-        self.fail(f"rdt-cat ended with {process.wait()} before it printed {pattern!r}")
+        self.fail(f"rdt-cat ended with {process.wait()} and {line!r} before it printed {pattern!r}")
 
     def serve(self, *words, **settings):
         process = self.start(*words, **settings)
@@ -536,21 +537,22 @@ class Long(Case):
         address, other_target = f"127.0.0.1:{listener.port}", self.enterContext(socket.create_server(("127.0.0.1", 0)))
         listener.port = int(self.wait_for(listener, r"^listening on .*:(\d+)")[1])
         clients = []
-        for port in self.target_port, other_target.getsockname()[1], other_target.getsockname()[1]:
+        for port in self.target_port, other_target.getsockname()[1]:
             clients.append(self.start(address, "--to", port))
             self.wait_for(clients[-1], "^connected")
         self.assertRaises(subprocess.TimeoutExpired, listener.wait, 1)  # for their greetings
         self.exchange(self.dial(listener), self.enterContext(other_target.accept()[0]))
-        for client in clients[1:]:
-            client.send_signal(signal.SIGSTOP)
+        newer = clients[-1]
+        newer.send_signal(signal.SIGSTOP)
         self.assertRaises(subprocess.TimeoutExpired, listener.wait, 36)
         self.exchange(*self.connect(listener))
 
         for _ in range(64 - len(clients)):
             self.wait_for(self.start(address, "--to", "other=1"), "^connected")
         self.wait_for(listener, "does not respond, and the listener is full")
-        self.exchange(*self.connect(listener))  # The place is free once the listener has sent its last packet.
-        self.wait_for(self.start(address, "--to", "other=1"), "^connected")
+        newer.send_signal(signal.SIGCONT)
+        self.wait_for(newer, "connecting again")
+        self.wait_for(newer, "^connected")
 
     def test_a_client_whose_parent_has_closed_both_pipes_delivers_its_input_and_ends(self):
         client = self.start(f"127.0.0.1:{self.listener().port}", "--from", "-", stdio=subprocess.PIPE)
