@@ -24,8 +24,8 @@ enum operation_where { OPERATION_AUTO, OPERATION_LOCAL, OPERATION_NODES };
  * A matrix that is not in memory.  Panels address it as if it were: in bytes of block_stored_item,
  * row-major, and not yet transposed.  The buffers have no gaps.
  *
- * Several of the coordinator's threads may call it at once, but its event loop never does.  A call
- * returns NULL, or an error message that outlives the operation.
+ * Several of the coordinator's threads may call it at once.  The event loop does so only for an
+ * operation that `is_brief`.  A call returns NULL, or an error message that outlives the operation.
  */
 struct matrix_io {
     const char *(*read)(void *context, const struct panel *panel, void *out);
@@ -55,7 +55,7 @@ struct match_io {
     /* With `top`: for each of these rows of A, a score that its `top` best matches are known to
      * reach, or -INFINITY.  The event loop calls it too, so it must not wait. */
     void (*bounds)(void *context, uint64_t first, size_t count, float *out);
-    /* Optional.  Runs on a thread after the last tile. */
+    /* Optional.  Runs as a local task after the last tile. */
     const char *(*finish)(struct operation *operation);
     void *context;
 };
@@ -127,7 +127,7 @@ struct operation {
      * keys by hashing, and might change at any time. */
     uint64_t client;
     _Atomic bool cancelled; /* any thread may set it */
-    /* Optional.  Runs on a thread before the first tile, and fails like a matrix_io. */
+    /* Optional.  Runs as a local task before the first tile, and fails like a matrix_io. */
     const char *(*prepare)(struct operation *operation);
     /* Optional.  Follows `prepare` on the event loop.  true: it has changed the block and the
      * operands, and the dispatcher chooses the tiles again. */

@@ -14,7 +14,7 @@
 #define PRODUCT_PLAN    "matmul.plan"
 #define PRODUCT_RESULT  "result"
 #define PRODUCT_SUMS    "sums"
-#define PRODUCT_PACKED  "tiles" /* on a network share, it takes the tiles instead of those two */
+#define PRODUCT_PACKED  "tiles" /* if it exists, it takes the tiles instead of those two */
 #define PRODUCT_DIGESTS "digests"
 #define PRODUCT_MATCHES "matches" /* what a search has instead of a result and sums */
 #define PRODUCT_CHECKED "checked" /* empty; only runs with --check have written the matches */
