@@ -42,7 +42,9 @@ _MATRIX_NODES = _MATRICES._replace(
     programs=("cc",),
     files=("$RIVALS/mpi/bin/mpirun", "$RIVALS/mpi/lib/libscalapack.so"),
 )
-_CALLS = Suite("calls/headline.py", "calls.md", ("faiss", "psutil", "pyarrow", "scipy"), ("ip", "unshare"))
+_CALLS = Suite(
+    "calls/headline.py", "calls.md", ("faiss", "psutil", "pyarrow", "safetensors", "sklearn"), ("ip", "unshare")
+)
 _AVERAGING = Suite("train/slow_headline.py", "training.md", ("torch",), files=("/usr/share/datasets/fashion-mnist",))
 _LOSSY_ALL_REDUCE = Suite("train/lossy_headline.py", "transport.md", ("torch",), ("chrt",))
 _LOSSY_TRAINING = _AVERAGING._replace(script="train/lossy_headline.py")
@@ -76,7 +78,8 @@ TABLE = {
     "embeddings": Case(_SEARCHES, "The 10 nearest neighbours of every embedding", 130),
     "embeddings-pairs": Case(_SEARCHES, "All pairs of embeddings with a cosine of 0.9", 120),
     "embeddings-1000": Case(_SEARCHES, "The 1,000 nearest embeddings for queries", 30),
-    "call-cached-vector": Case(_CALLS, "A vector times a small matrix that the service has cached", 5),
+    "call-small-search": Case(_CALLS, "One query against a small array", 5),
+    "call-save": Case(_CALLS, "Saving and loading a small model", 5),
     "call-parquet": Case(_CALLS, "A search of a Parquet file, with the command's start", 10),
     "call-3-values": Case(_CALLS, "The nearest neighbours of points with three values", 5),
     "mlp-step": Case(_MLP, "A training step of an MLP on one core", 60),

@@ -11,7 +11,8 @@ import comparison  # noqa: E402
 from records import Record  # noqa: E402
 
 _RACES = {
-    "call-cached-vector": "cached/small-vector",
+    "call-small-search": "nearest/small",
+    "call-save": "model/save-small",
     "call-parquet": "corpus/parquet",
     "call-3-values": "nearest/3-values",
 }
