@@ -296,8 +296,9 @@ static void note_loop_end(struct script *script)
 {
     const struct trainer *t = &script->trainer;
     const bool has_its_end = t->progress.passes == t->pass && !t->progress.is_open;
+    const bool is_in_loop = script->phase > 0 && script->phase < finishing_phase(script);
 
-    if (!script->is_in_open_pass || t->progress.is_stopped)
+    if (!is_in_loop || !script->is_in_open_pass || t->progress.is_stopped)
         return;
     script->is_in_open_pass = false;
     script->ends_seen += has_its_end;
