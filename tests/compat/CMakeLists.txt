@@ -68,7 +68,7 @@ endforeach()
 gradwire_script_test(NAME compat_formats TIMEOUT 180 LABELS compat e2e long
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/formats.py ${PROJECT_BINARY_DIR} every_value_is_stated
     same_command_continues switch_without_codec run_on_bad_disks newer_run newer_group
-    same_command_after_the_end same_fit_continues replaced_rules)
+    same_command_after_the_end replaced_rules)
 
 if(NOT GRADWIRE_SANITIZE)
   foreach(case libgradwire python search_service link_traces finished_models frames_0_9_0
@@ -84,7 +84,8 @@ if(NOT GRADWIRE_SANITIZE)
   gradwire_script_test(NAME compat_group_formats TIMEOUT 180 LABELS compat e2e long
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/formats.py ${PROJECT_BINARY_DIR} group_on_bad_disks)
   gradwire_script_test(NAME compat_saved_models TIMEOUT 180 LABELS compat e2e long
-    COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/formats.py ${PROJECT_BINARY_DIR} saved_models)
+    COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/formats.py ${PROJECT_BINARY_DIR} saved_models
+      same_fit_continues)
   foreach(case interrupted_products interrupted_searches untouched_stores)
     gradwire_script_test(NAME compat_journal_${case} TIMEOUT 300 LABELS compat e2e long
       COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/journal_migration.py ${PROJECT_BINARY_DIR} ${case})

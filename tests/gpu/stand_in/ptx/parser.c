@@ -33,13 +33,21 @@ struct parser {
 
 /* ---------- symbols ---------- */
 
+/* Programs are never unloaded.  The list also keeps the constants of symbols that none uses. */
+static struct constant {
+    uint64_t lanes[LANES];
+    struct constant *next;
+} * constants;
+
 static struct operand constant_of(uint64_t value)
 {
-    uint64_t *lanes = allocate_or_die(LANES, sizeof *lanes);
+    struct constant *constant = allocate_or_die(1, sizeof *constant);
 
     for (uint32_t lane = 0; lane < LANES; lane++)
-        lanes[lane] = value;
-    return (struct operand){.constant = lanes};
+        constant->lanes[lane] = value;
+    constant->next = constants;
+    constants = constant;
+    return (struct operand){.constant = constant->lanes};
 }
 
 static void add_symbol(struct parser *p, struct symbol symbol)
